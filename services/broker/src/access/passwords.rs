@@ -3,19 +3,22 @@
 
 use super::guesses::Guesses;
 use argon2::{Algorithm, Argon2, Params, Version};
+use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{PasswordHash, Principal};
 use thalweg_proto::ApiError;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// How many passwords are hashed at the same time. Each hash takes 19 MiB of memory, and a processor for some 20 ms.
 const MAX_RUNNING: usize = 2;
 /// How many callers may wait for a hash, including the running ones. Further ones are refused at once.
 const MAX_CALLERS: usize = 34;
+/// How many of these callers may log in from one address, so that one address cannot lock out all others.
+const MAX_CALLERS_OF_ADDRESS: usize = 4;
 /// The costs of a hash: memory in KiB, passes and lanes. Stored hashes depend on them.
 const COSTS: (u32, u32, u32) = (19 * 1_024, 2, 1);
 /// The lengths that passwords can have, in bytes.
@@ -25,14 +28,39 @@ const LENGTHS: std::ops::RangeInclusive<usize> = 8..=1_024;
 #[derive(Debug)]
 pub struct Passwords {
     callers: Arc<Semaphore>,
+    addresses: Addresses,
     running: Arc<Semaphore>,
     guesses: Guesses,
+}
+
+/// The number of places of each address that has any.
+type Addresses = Arc<Mutex<HashMap<IpAddr, usize>>>;
+
+/// The place of one caller. It is free again when this is dropped.
+#[derive(Debug)]
+struct Place {
+    _permit: OwnedSemaphorePermit,
+    address: Option<(Addresses, IpAddr)>,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let Some((addresses, address)) = &self.address else { return };
+        let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        match addresses.get_mut(address) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => {
+                addresses.remove(address);
+            }
+        }
+    }
 }
 
 impl Default for Passwords {
     fn default() -> Passwords {
         Passwords {
             callers: Arc::new(Semaphore::new(MAX_CALLERS)),
+            addresses: Addresses::default(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
             guesses: Guesses::default(),
         }
@@ -65,7 +93,7 @@ impl Passwords {
             return Err(wrong());
         }
         // The permit comes first, so that a refused caller is not counted as a guess.
-        let caller = self.enter()?;
+        let caller = self.enter(from)?;
         if let Err(wait) = self.guesses.begin(user, from, Instant::now()) {
             let seconds = wait.as_secs() + 1;
             let message = format!("too many failed logins of {user}; try again in {seconds} s");
@@ -81,23 +109,27 @@ impl Passwords {
         Ok(())
     }
 
-    fn enter(&self) -> Result<tokio::sync::OwnedSemaphorePermit, ApiError> {
-        Arc::clone(&self.callers).try_acquire_owned().map_err(|_| {
-            ApiError::new(ErrorCode::Throttled, "too many passwords are being checked; try again")
-        })
+    /// Takes a place for a caller. `from` is the address of a caller that has not authenticated yet.
+    fn enter(&self, from: Option<IpAddr>) -> Result<Place, ApiError> {
+        let busy = || ApiError::new(ErrorCode::Throttled, "too many passwords are being checked; try again");
+        let permit = Arc::clone(&self.callers).try_acquire_owned().map_err(|_| busy())?;
+        if let Some(from) = from {
+            let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+            let count = addresses.entry(from).or_default();
+            if *count >= MAX_CALLERS_OF_ADDRESS {
+                return Err(busy());
+            }
+            *count += 1;
+        }
+        Ok(Place { _permit: permit, address: from.map(|from| (Arc::clone(&self.addresses), from)) })
     }
 
     async fn run(&self, password: String, salt: [u8; 16]) -> Result<[u8; 32], ApiError> {
-        let caller = self.enter()?;
+        let caller = self.enter(None)?;
         self.run_as(caller, password, salt).await
     }
 
-    async fn run_as(
-        &self,
-        caller: tokio::sync::OwnedSemaphorePermit,
-        password: String,
-        salt: [u8; 16],
-    ) -> Result<[u8; 32], ApiError> {
+    async fn run_as(&self, caller: Place, password: String, salt: [u8; 16]) -> Result<[u8; 32], ApiError> {
         let internal = |_| ApiError::new(ErrorCode::Internal, "the password could not be hashed");
         let running = Arc::clone(&self.running).acquire_owned().await.map_err(|_| internal(()))?;
         let hashed = tokio::task::spawn_blocking(move || {
@@ -159,7 +191,7 @@ mod tests {
     #[tokio::test]
     async fn callers_above_the_limit_are_refused_and_not_counted_as_guesses() {
         let passwords = Passwords::default();
-        let others: Vec<_> = (0..MAX_CALLERS).map(|_| passwords.enter().unwrap()).collect();
+        let others: Vec<_> = (0..MAX_CALLERS).map(|_| passwords.enter(None).unwrap()).collect();
         for _ in 0..100 {
             let refused = passwords.check((&user("a"), None), None, "12345678".to_owned()).await.unwrap_err();
             assert!(refused.message.contains("too many passwords"), "{refused:?}");
@@ -170,6 +202,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn one_address_cannot_take_the_places_of_others() {
+        let passwords = Passwords::default();
+        let (greedy, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
+        let taken: Vec<_> = (0..MAX_CALLERS).filter_map(|_| passwords.enter(greedy).ok()).collect();
+        assert_eq!(taken.len(), MAX_CALLERS_OF_ADDRESS);
+        let code = async |from: Option<IpAddr>| {
+            passwords.check((&user("a"), from), None, "12345678".to_owned()).await.unwrap_err().code
+        };
+        assert_eq!(code(greedy).await, ErrorCode::Throttled);
+        assert_eq!(code(other).await, ErrorCode::Unauthenticated);
+        drop(taken);
+        assert_eq!(code(greedy).await, ErrorCode::Unauthenticated);
+        assert!(passwords.addresses.lock().unwrap().is_empty());
+    }
+
+    // The clock stands still, so that no wait ends during a slow hash.
+    #[tokio::test(start_paused = true)]
     async fn a_user_with_many_failures_must_wait_whether_or_not_it_exists() {
         let passwords = Passwords::default();
         let known = passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap();
