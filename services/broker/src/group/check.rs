@@ -1,8 +1,10 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
+use crate::access::Access;
 use crate::node::Node;
 use std::ops::RangeInclusive;
 use std::time::Duration;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::ids::MAX_ID_LEN;
 use thalweg_core::group::timeouts::{DEFAULT_REBALANCE_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS};
 use thalweg_core::group::{Assignor, GroupId, InstanceId, MemberId, Subscription};
@@ -189,9 +191,10 @@ pub fn topic_name(name: &str, field: &str) -> Result<TopicName, ApiError> {
 }
 
 /// Checks partitions that are listed by topic. In the result each topic has its name, even if the request has
-/// only the topic id.
+/// only the topic id. The id of a topic that the caller may not see is treated like an unknown id.
 pub fn topics(
     node: &Node,
+    access: &Access,
     mut topics: Vec<v1::TopicPartitions>,
     field: &str,
 ) -> Result<Vec<v1::TopicPartitions>, ApiError> {
@@ -208,7 +211,9 @@ pub fn topics(
         };
         if topic.topic.is_empty() {
             let id = id.ok_or_else(|| ApiError::invalid(format!("{field}.topic"), "name the topic"))?;
-            let found = image.topic_by_id(id).ok_or_else(|| {
+            let may_see = |name: &str| access.may(Operation::Describe, Resource::topic(name));
+            let found = image.topic_by_id(id).filter(|found| may_see(found.name.as_str()));
+            let found = found.ok_or_else(|| {
                 let message = format!("no topic has the id {id}");
                 ApiError::new(ErrorCode::UnknownTopic, message).with_field(format!("{field}.topic_id"))
             })?;

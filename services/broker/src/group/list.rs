@@ -96,7 +96,7 @@ pub async fn delete_offsets(
     if request.topics.is_empty() {
         return Err(ApiError::invalid("topics", "name at least one topic"));
     }
-    request.topics = check::topics(node, request.topics, "topics")?;
+    request.topics = check::topics(node, &caller.access, request.topics, "topics")?;
     let is_single = matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1);
     // A topic without partitions stands for all of its partitions.
     let count = if is_single { 1 } else { check::MAX_PARTITIONS };

@@ -198,6 +198,6 @@ pub async fn fetch_offsets(
     if !request.member_id.is_empty() {
         check::member(&request.member_id, "member_id")?;
     }
-    request.topics = check::topics(node, request.topics, "topics")?;
+    request.topics = check::topics(node, &caller.access, request.topics, "topics")?;
     call::fetch_offsets(node, caller, &group, request).await
 }

@@ -30,7 +30,7 @@ pub async fn reset(
         ApiError::invalid("to", "name a position, an offset, or the number of records to shift by")
     })?;
     check_target(to)?;
-    let topics = check::topics(node, request.topics, "topics")?;
+    let topics = check::topics(node, &caller.access, request.topics, "topics")?;
     for topic in &topics {
         caller.access.check(Operation::Read, Resource::topic(&topic.topic))?;
     }
