@@ -56,8 +56,11 @@ where
     tokio::spawn(async move {
         // If the client disconnects, the member stays in the group until its session expires. The client may
         // come back.
+        let lost = caller.access.clone().lost();
         let ended = tokio::select! {
             biased;
+            // The transport notices lost rights only while the client reads. Without this, the heartbeats would go on.
+            error = lost => Err(error.to_status()),
             ended = run(node, caller, inbound, &out) => ended,
             () = out.closed() => return,
         };
