@@ -387,8 +387,17 @@ async fn telemetry_is_exported_over_tls_when_the_files_are_there() {
     tokio::time::timeout(LIMIT, undelivered).await.unwrap();
 
     certificate.copy_to(folder.path());
-    tracer.start("late").end();
-    let spans = collector.spans("late", 1, LIMIT).await;
-    assert_eq!(spans.len(), 1, "the early span was dropped");
+    // No export is retried, so a late span can be dropped too.
+    let delivered = async {
+        loop {
+            tracer.start("late").end();
+            let pause = Duration::from_millis(200);
+            if let Ok(received) = collector.wait(pause, |received| !received.spans.is_empty()).await {
+                return received.spans;
+            }
+        }
+    };
+    let spans = tokio::time::timeout(LIMIT, delivered).await.unwrap();
+    assert!(spans.iter().all(|span| span.name == "late"), "the early span was dropped");
     export.end(LIMIT).await;
 }
