@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 
 /// How long keys are used before they are fetched again.
 const KEYS_AGE: Duration = Duration::from_secs(3_600);
-/// The pause between two attempts to fetch keys, whatever the callers send.
+/// The default pause between two attempts to fetch keys, whatever the callers send.
 const FETCH_PAUSE: Duration = Duration::from_secs(30);
 /// Time limit of one attempt.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ impl Provider {
         })
     }
 
-    /// Sets the pause between two attempts to fetch keys, for tests.
+    /// Sets the pause between two attempts to fetch keys.
     #[must_use]
     pub fn with_pause(self, pause: Duration) -> Provider {
         Provider { pause, ..self }
