@@ -1,5 +1,5 @@
-//! Writes the first inputs of all targets: small valid batches of each codec, compressed bytes, and a record of a
-//! transaction.
+//! Writes the first inputs of all targets: small valid batches of each codec, compressed bytes, a record of a
+//! transaction, tokens and certificates.
 
 use std::path::Path;
 use std::{fs, io};
@@ -43,6 +43,9 @@ fn main() -> io::Result<()> {
     }
     let token = thalweg_core::access::token_text(&thalweg_core::access::TokenId::new(1), [2; 32]);
     write(&corpus.join("authorization"), "token", format!("Bearer {token}").as_bytes())?;
+    write(&corpus.join("json_web_token"), "rs256", include_bytes!("../src/oidc/tests/rs256.txt"))?;
+    write(&corpus.join("certificate_name"), "dns", include_bytes!("seeds/dns.der"))?;
+    write(&corpus.join("certificate_name"), "spiffe", include_bytes!("seeds/spiffe.der"))?;
     for state in TransactionState::ALL {
         let (key, value) = transaction(state).encode();
         let mut input = vec![key.len() as u8];
