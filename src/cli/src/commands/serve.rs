@@ -187,6 +187,16 @@ pub(super) fn require_advertise(
     Ok(())
 }
 
+/// Warns in the log if other machines can reach a port for servers that has no TLS. Such a port accepts everyone.
+fn warn_without_tls(listen: SocketAddr, has_tls: bool) {
+    if !has_tls && !listen.ip().is_loopback() {
+        tracing::warn!(
+            %listen,
+            "connections are not encrypted, and everyone who reaches this port may use it; turn on TLS (docs/secure.md)"
+        );
+    }
+}
+
 /// Converts the start error of a controller.
 pub(super) fn controller_start_error(error: ControllerStart) -> CliError {
     let in_use = error.is_in_use();

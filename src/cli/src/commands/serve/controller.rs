@@ -1,6 +1,6 @@
 //! `thalweg controller`.
 
-use super::{Process, controller_start_error, ready, require_advertise, resolve};
+use super::{Process, controller_start_error, ready, require_advertise, resolve, warn_without_tls};
 use crate::args::{ControllerArgs, Global};
 use crate::error::CliError;
 use thalweg_controller::{Controller, ControllerConfig};
@@ -19,6 +19,7 @@ pub async fn run(global: &Global, args: ControllerArgs) -> Result<(), CliError> 
 async fn serve(process: &Process, global: &Global, args: ControllerArgs) -> Result<(), CliError> {
     let tls = process.tls(args.server.tls, &global.tls)?;
     let config = ControllerConfig { tls, ..config(args).await? };
+    warn_without_tls(config.listen, config.tls.is_some());
     let controller =
         Controller::start(config, process.shutdown.clone()).await.map_err(controller_start_error)?;
     controller.observe(&process.metrics);

@@ -1,6 +1,6 @@
 //! `thalweg coordinator`.
 
-use super::{Process, coordinator_start_error, require_advertise, resolve};
+use super::{Process, coordinator_start_error, require_advertise, resolve, warn_without_tls};
 use crate::args::{CoordinatorArgs, Global};
 use crate::error::CliError;
 use std::time::Duration;
@@ -21,6 +21,7 @@ pub async fn run(global: &Global, args: CoordinatorArgs) -> Result<(), CliError>
 async fn serve(process: &Process, global: &Global, args: CoordinatorArgs) -> Result<(), CliError> {
     let tls = process.tls(args.server.tls, &global.tls)?;
     let config = CoordinatorConfig { tls, ..config(args).await? };
+    warn_without_tls(config.listen, config.tls.is_some());
     let mut is_ready = false;
     loop {
         let (config, id) = (config.clone(), config.node_id);
