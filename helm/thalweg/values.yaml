@@ -86,6 +86,16 @@ accessControl:
     key: token
   # -- Who else may do everything, for example [cert:admin].
   superUsers: []
+  # -- Also accept the tokens of an OpenID Connect provider, such as those of Kubernetes' service accounts.
+  oidc:
+    # -- The provider's URL. Empty: no such tokens are accepted. `kubectl get --raw /.well-known/openid-configuration`
+    # prints that of Kubernetes.
+    issuer: ""
+    # -- The audience that the tokens must name.
+    audience: thalweg
+    # -- Whether the brokers fetch the keys from this cluster's API server, with their own service account and the
+    # cluster's CA. Leave it off for a public issuer, as on EKS, GKE and AKS.
+    useServiceAccount: false
 
 # -- Controllers store the cluster metadata and elect partition leaders.
 controller:

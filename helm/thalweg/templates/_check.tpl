@@ -178,6 +178,12 @@
 {{- if and (not $accessOn) (or (eq $access.source "existing") ($v.accessControl | default dict).superUsers) -}}
 {{- $wrong = append $wrong (printf "accessControl names administrators, but access control is off%s: set accessControl.mode to permissive, or remove the other values of accessControl" (ternary " in this release, and accessControl.mode auto leaves it off" "" $access.auto)) -}}
 {{- end -}}
+{{- if and $security.oidc.issuer (not $accessOn) -}}
+{{- $wrong = append $wrong "accessControl.oidc names an issuer, but access control is off: set accessControl.mode to permissive, or remove the issuer" -}}
+{{- end -}}
+{{- if and $security.oidc.useServiceAccount (not $security.oidc.issuer) -}}
+{{- $wrong = append $wrong "accessControl.oidc.useServiceAccount needs accessControl.oidc.issuer" -}}
+{{- end -}}
 {{- if $security.ready -}}
 {{- /* Servers with off and required cannot connect to each other during the rolling update. */ -}}
 {{- if has (list $tls.was $tls.mode) (list (list "off" "required") (list "required" "off")) -}}

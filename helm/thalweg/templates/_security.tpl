@@ -4,6 +4,7 @@ TLS and access control. Returns JSON:
   running    whether the release has servers already, and ready, whether some of them are ready
   tls        mode (off, permissive or required), auto, source (chart, certManager or existing), secret
   access     mode, auto, source (chart or existing), secret, key
+  oidc       issuer (empty: none), audience, useServiceAccount
 tls.was, tls.secretWas and access.was tell how the existing servers run.
 */}}
 {{- define "thalweg.security" -}}
@@ -49,8 +50,10 @@ tls.was, tls.secretWas and access.was tell how the existing servers run.
 {{- $_ := merge $access (dict "source" "chart" "secret" (printf "%s-admin-token" $name) "key" "token") -}}
 {{- end -}}
 
+{{- $oidc := dict "issuer" (dig "oidc" "issuer" "" $values) "audience" (dig "oidc" "audience" "thalweg" $values) "useServiceAccount" (dig "oidc" "useServiceAccount" false $values) -}}
+
 {{- $ready := gt (int (dig "status" "readyReplicas" 0 $servers)) 0 -}}
-{{- $_ := set . "thalwegSecurity" (dict "lookups" $lookups "running" (not (empty $servers)) "ready" $ready "tls" $tls "access" $access | toJson) -}}
+{{- $_ := set . "thalwegSecurity" (dict "lookups" $lookups "running" (not (empty $servers)) "ready" $ready "tls" $tls "access" $access "oidc" $oidc | toJson) -}}
 {{- end -}}
 {{- .thalwegSecurity -}}
 {{- end -}}
@@ -122,6 +125,14 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- with (.root.Values.accessControl | default dict).superUsers -}}
 {{- $env = append $env (dict "name" "THALWEG_SUPER_USERS" "value" (join "," .)) -}}
 {{- end -}}
+{{- with $security.oidc.issuer -}}
+{{- $env = append $env (dict "name" "THALWEG_OIDC_ISSUER" "value" .) -}}
+{{- $env = append $env (dict "name" "THALWEG_OIDC_AUDIENCE" "value" $security.oidc.audience) -}}
+{{- end -}}
+{{- if $security.oidc.useServiceAccount -}}
+{{- $env = append $env (dict "name" "THALWEG_OIDC_CA_FILE" "value" "/etc/thalweg-oidc/ca.crt") -}}
+{{- $env = append $env (dict "name" "THALWEG_OIDC_TOKEN_FILE" "value" "/etc/thalweg-oidc/token") -}}
+{{- end -}}
 {{- end -}}
 {{- $env = append $env (dict "name" "THALWEG_TOKEN_FILE" "value" "/etc/thalweg-admin/token") -}}
 {{- end -}}
@@ -148,6 +159,11 @@ Environment variables for TLS and the administrator's token. Commands in the pod
   mountPath: /etc/thalweg-admin
   readOnly: true
 {{- end }}
+{{- if and $security.oidc.useServiceAccount (eq .kind "broker") }}
+- name: thalweg-oidc
+  mountPath: /etc/thalweg-oidc
+  readOnly: true
+{{- end }}
 {{- end -}}
 
 {{- define "thalweg.securityVolumes" -}}
@@ -170,6 +186,18 @@ Environment variables for TLS and the administrator's token. Commands in the pod
     items:
       - key: {{ $security.access.key }}
         path: token
+{{- end }}
+{{- if and $security.oidc.useServiceAccount (eq .kind "broker") }}
+- name: thalweg-oidc
+  projected:
+    sources:
+      - serviceAccountToken:
+          path: token
+      - configMap:
+          name: kube-root-ca.crt
+          items:
+            - key: ca.crt
+              path: ca.crt
 {{- end }}
 {{- end -}}
 

@@ -1,0 +1,2 @@
+# says: useServiceAccount needs accessControl.oidc.issuer
+accessControl: {oidc: {useServiceAccount: true}}
