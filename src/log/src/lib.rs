@@ -13,6 +13,7 @@ pub mod data_dir;
 mod disk_space;
 pub mod dump;
 mod error;
+mod first_batches;
 mod index;
 mod journal;
 pub mod leader_epoch;

@@ -9,6 +9,7 @@ use crate::committer::{Callback, CommitQueue};
 use crate::data_dir;
 use crate::disk_space::DiskSpace;
 use crate::error::StorageError;
+use crate::first_batches::FirstBatchFile;
 use crate::journal::{Journal, WriteError};
 use crate::log::Log;
 use crate::open_files::FileRoom;
@@ -33,6 +34,7 @@ pub(crate) struct Volume {
     pub reclaimer: Reclaimer,
     pub journal: Journal,
     pub disk_space: DiskSpace,
+    pub first_batches: FirstBatchFile,
     pub file_room: Arc<FileRoom>,
     failure: OnceLock<String>,
     observer: OnceLock<FlushObserver>,
@@ -66,6 +68,7 @@ impl Volume {
         let (failure, observer, failure_callback) = (OnceLock::new(), OnceLock::new(), Mutex::default());
         let (syncs, logs, checkpoints) = (Mutex::default(), Mutex::default(), Mutex::default());
         Arc::new(Volume {
+            first_batches: FirstBatchFile::new(Arc::clone(&storage), &path),
             storage,
             path,
             queue,
@@ -216,6 +219,17 @@ impl Volume {
         self.write_some(CLEANER_CHECKPOINT, Log::cleaned_offset)
     }
 
+    /// Writes the first batches of the segments, if they have changed.
+    pub fn write_first_batches(&self) -> Result<(), StateFileError> {
+        self.first_batches.write(|| self.logs())
+    }
+
+    /// Removes the first batches of segments that are gone, because other records may get their offsets.
+    /// Deletes the whole checkpoint if it cannot be written.
+    pub fn forget_first_batches(&self) -> Result<(), StateFileError> {
+        self.write_first_batches().or_else(|_| self.first_batches.remove())
+    }
+
     /// Notes that there is no cleaner checkpoint. So no such file is written before a log is compacted.
     pub fn note_no_cleaner_offsets(&self) {
         let mut written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
@@ -307,6 +321,7 @@ impl Volume {
             self.write_log_starts(),
             self.write_high_watermarks(),
             self.write_cleaner_offsets(),
+            self.forget_first_batches(),
         ];
         for err in all.into_iter().filter_map(Result::err) {
             tracing::warn!(dir = %self.path.display(), error = %err, "cannot write a checkpoint yet");

@@ -5,8 +5,8 @@
 //!   whole disk is gone or was replaced by an older copy. A follower copies the missing records as usual. A
 //!   broker may lead from such a log only after it has asked other replicas ([`Log::lead_when_complete`]).
 //! - **A closed segment is damaged or missing** ([`Log::damaged`]). A bit flipped, or a file was cut, deleted
-//!   or swapped. The rest of the log stays in use. The segment is copied again from another replica
-//!   ([`Log::begin_repair`]).
+//!   or swapped, also with a file of another partition. The rest of the log stays in use. The segment is
+//!   copied again from another replica ([`Log::begin_repair`]).
 
 use super::{Lifecycle, Log, producers};
 use crate::cleaner::CleanError;
@@ -125,6 +125,7 @@ impl Log {
         if from >= self.high_watermark() || self.lifecycle() != Lifecycle::Open {
             return None;
         }
+        self.check_first_batch_at(from);
         match self.read(from, max_bytes, super::ReadBound::Stored, true) {
             Ok(read) if read.data.is_empty() => None,
             Ok(read) => {
@@ -376,6 +377,7 @@ impl SegmentRepair {
         let old = [Arc::clone(&self.old)];
         self.log.swap_cleaned(new, &old, self.generation).map_err(|err| self.log.repair_error(err))?;
         self.log.damage().remove(&self.old.base());
+        self.log.check_first_batch_at(self.old.base());
         self.log.resume_cleaning();
         tracing::info!(
             partition = %self.log.topic_partition(), segment = %self.old.base(), bytes,

@@ -25,6 +25,7 @@ impl Log {
     fn find_timestamp(&self, at: Timestamp) -> Result<Option<(Offset, Timestamp)>, ReadError> {
         let log_start = self.log_start_offset();
         for segment in self.segments().iter() {
+            self.refuse_foreign(segment, log_start)?;
             if segment.max_timestamp()?.is_none_or(|max| max.timestamp < at) {
                 continue;
             }
@@ -46,6 +47,7 @@ impl Log {
         let mut best: Option<(Timestamp, Offset)> = None;
         let segments = self.segments();
         for segment in segments.iter() {
+            self.refuse_foreign(segment, log_start)?;
             let mut max = segment.max_timestamp()?.map(|max| (max.timestamp, max.last_offset));
             // Delete-records may have removed the record with this timestamp. Then check the rest of the
             // segment.

@@ -17,6 +17,7 @@ mod clean;
 mod damage;
 mod fence;
 mod flush;
+mod foreign;
 mod lookup;
 mod markers;
 mod open;

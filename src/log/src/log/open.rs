@@ -4,7 +4,7 @@ use super::producers::{self, Restored};
 use super::recover::{self, Known, Recovered};
 use super::segment_list::SegmentList;
 use super::undecided::Undecided;
-use super::{Appender, Log};
+use super::{Appender, Log, foreign};
 use crate::config::LogConfig;
 use crate::data_dir;
 use crate::error::{OpenError, ReadError, StorageError};
@@ -76,7 +76,9 @@ impl Log {
     pub(crate) fn open(open: OpenLog) -> Result<Arc<Log>, OpenError> {
         let OpenLog { location, config, now, .. } = &open;
         let mut report = RecoveryReport::default();
-        let (segments, lost_aborts) = find_segments(location, config, open.log_start)?;
+        let (mut segments, lost_aborts) = find_segments(location, config, open.log_start)?;
+        // After a crash, the file that the foreign one replaced may have had records above the recovery point.
+        let lacks_end = foreign::mark(&open, &mut segments) && !open.clean;
         let trusted = if open.clean { trusted_end(&segments, open.recovery_point) } else { None };
         let recovery_point = open.recovery_point.unwrap_or(Offset::ZERO);
         let known_start = known_start(location, open.clean, open.log_start, segments[0].base())?;
@@ -94,12 +96,15 @@ impl Log {
                 let may_skip = config.cleanup_compact || open.cleaned.is_some();
                 let journaled = !open.journaled.is_empty();
                 let known = Known { recovery_point, stable, may_skip, journaled };
+                let unscanned = foreign::take_unscannable(&mut segments);
                 let found = recover::recover(location, segments, &known, &mut report)?;
-                match recover::restore(location, config, &found, &open.journaled)? {
+                let mut found = match recover::restore(location, config, &found, &open.journaled)? {
                     // Scan again to get the indexes, the epochs and the end of the restored log.
                     Some(segments) => recover::recover(location, segments, &known, &mut report)?,
                     None => found,
-                }
+                };
+                found.segments.splice(..0, unscanned);
+                found
             }
         };
         let known_stable = stable.max(end_of(&open.journaled));
@@ -110,7 +115,7 @@ impl Log {
                 "records that were stable are lost: the disk is damaged"
             );
         }
-        let mut epochs = open_epochs(location, &found)?;
+        let mut epochs = open_epochs(location, &found, recovery_point)?;
         let Recovered { mut segments, mut end, scanned, .. } = found;
         if end < open.log_start {
             // The remaining records were deleted before the crash.
@@ -134,6 +139,10 @@ impl Log {
         }
         let active = Arc::clone(&segments[segments.len() - 1]);
         active.load_index()?;
+        if open.topic_id.is_some() && active.first_batch().is_none() {
+            // The background scan reads the first batches of the other segments.
+            active.check_first_batch(None);
+        }
         // Most partitions get few writes.
         active.close_file();
         let appender = Appender {
@@ -155,6 +164,9 @@ impl Log {
         }
         if let Some((_, known_end)) = log.report.lost_stable {
             log.mark_end_missing(known_end);
+        }
+        if lacks_end {
+            log.mark_end_missing(known_stable);
         }
         for (base, reason) in damaged {
             log.report_damage(base, &reason);
@@ -202,6 +214,7 @@ fn assemble(
     // If the log ends below this offset, it was truncated since. Its present records were never cleaned.
     let cleaned = cleaned.filter(|cleaned| *cleaned <= end).map_or(super::clean::NEVER_CLEANED, Offset::get);
     let was_compacted = config.cleanup_compact;
+    let epochs_unwritten = appender.epochs.unwritten_from().map_or(i64::MAX, Offset::get);
     let log = Arc::new_cyclic(|me| Log {
         me: me.clone(),
         location,
@@ -222,7 +235,7 @@ fn assemble(
         segments_flushed: AtomicI64::new(end.get()),
         journaled: AtomicBool::new(false),
         high_watermark: AtomicI64::new(high_watermark.get()),
-        epochs_unwritten: AtomicI64::new(i64::MAX),
+        epochs_unwritten: AtomicI64::new(epochs_unwritten),
         generation: AtomicU64::new(0),
         cleaned: AtomicI64::new(cleaned),
         cleaning: AtomicBool::new(false),
@@ -385,6 +398,10 @@ fn check_segments(
     }
     for (i, segment) in segments.iter().enumerate() {
         whole.push(Arc::clone(segment));
+        if segment.is_foreign() {
+            damaged.push((segment.base(), foreign::REASON.to_owned()));
+            continue;
+        }
         let (base, Some(next)) = (segment.base(), segments.get(i + 1).map(|next| next.base())) else { break };
         let end = if segment.size() == 0 { Ok(base) } else { segment.next_offset() };
         match end {
@@ -433,7 +450,11 @@ fn trusted_end(segments: &[Arc<Segment>], recovery_point: Option<Offset>) -> Opt
 }
 
 /// The leader epochs from the file, corrected by the results of the scan.
-fn open_epochs(location: &Location, found: &Recovered) -> Result<LeaderEpochFile, OpenError> {
+fn open_epochs(
+    location: &Location,
+    found: &Recovered,
+    recovery_point: Offset,
+) -> Result<LeaderEpochFile, OpenError> {
     let open = LeaderEpochFile::open(Arc::clone(&location.storage), &location.dir);
     let (mut epochs, known) = match open {
         Ok(file) => (file.epochs().clone(), Some(file)),
@@ -449,10 +470,18 @@ fn open_epochs(location: &Location, found: &Recovered) -> Result<LeaderEpochFile
         epochs.assign(start.epoch, start.start);
     }
     epochs.truncate_from_end(found.end);
-    match known {
-        Some(file) if *file.epochs() == epochs => Ok(file),
-        _ => Ok(LeaderEpochFile::rebuilt(Arc::clone(&location.storage), &location.dir, epochs)?),
+    // Epochs from the recovery point on were only in memory before the crash, and may stay there. So the recovery of
+    // thousands of logs need not create a file for each.
+    if let Some(mut file) = known
+        && let Some(new) = epochs.entries().strip_prefix(file.epochs().entries())
+        && new.first().is_none_or(|first| first.start >= recovery_point)
+    {
+        for epoch in new {
+            file.assign(epoch.epoch, epoch.start);
+        }
+        return Ok(file);
     }
+    Ok(LeaderEpochFile::rebuilt(Arc::clone(&location.storage), &location.dir, epochs)?)
 }
 
 /// Reads the leader epochs from the batches.

@@ -59,7 +59,7 @@ pub(super) fn replay(
 ) -> Result<(), ReadError> {
     let from = producers.map_end_offset();
     let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
-    for segment in &segments[first..] {
+    for segment in segments[first..].iter().filter(|segment| !segment.is_foreign()) {
         let start = match segment.locate(from) {
             Ok(Some(start)) => start,
             Ok(None) => continue,
@@ -226,7 +226,7 @@ fn scan_backward(producers: &mut ProducerStates, segments: &[Arc<Segment>]) -> R
     let mut lacking = producers.lacking_older_batches();
     let Some(newest) = lacking.values().max().copied() else { return Ok(()) };
     let mut budget = MAX_SCANNED_BYTES;
-    for segment in segments.iter().rev().filter(|segment| segment.base() < newest) {
+    for segment in segments.iter().rev().filter(|segment| segment.base() < newest && !segment.is_foreign()) {
         let file = segment.open_file()?;
         // Batches at or above the newest wanted offset are already known.
         let mut end = segment.locate(newest)?.map_or(segment.size(), |batch| batch.position);

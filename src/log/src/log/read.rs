@@ -222,6 +222,7 @@ impl Log {
             if from >= below || segment.base() >= below {
                 break;
             }
+            self.refuse_foreign(segment, from)?;
             let visible =
                 self.read_segment(segment, from, &limits, generation).and_then(|piece| match piece {
                     Some(piece) if bound.may_hide(piece.attributes) => {

@@ -147,6 +147,12 @@ impl Log {
         let segments = self.segments();
         let keep = segments.partition_point(|segment| segment.base() <= offset).max(1);
         let segment = &segments[keep - 1];
+        if segment.is_foreign() {
+            // The file has no record of this log, so none of it can stay. The leader sends the records again.
+            let end = segment.base();
+            self.lower(end, end, || appender.epochs.truncate_from_end(end))?;
+            return Ok(Place { keep, position: 0, end });
+        }
         let found = segment.locate(offset)?;
         let position = found.map_or(segment.size(), |batch| batch.position);
         let end = found.map_or(offset, |batch| batch.header.base_offset.min(offset));
@@ -273,6 +279,10 @@ impl Log {
             self.volume.lower_high_watermark(name, end)?;
             // The cleaned offset must not cover the records that replace the removed ones.
             self.volume.lower_cleaner_offset(name, end)?;
+            if self.topic_id().is_some_and(|id| self.volume.first_batches.may_reach(id, name.partition, end))
+            {
+                self.volume.forget_first_batches()?;
+            }
             if before[3] > start.get() {
                 self.volume.lower_log_start(name, start)?;
             }

@@ -70,6 +70,7 @@ impl DataDir {
         let [a, b, c, d, e, f, g, h, ..] = (config.new_id)();
         let secret = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
         let volume = Volume::new(Arc::clone(storage), path.to_owned(), secret);
+        volume.first_batches.load();
         volume.set_damaged(data_dir::is_damaged(&**storage, path)?);
         let (id, opened) = (properties.directory_id, OnceLock::new());
         let is_foreign = Arc::clone(&config.is_foreign);
@@ -147,6 +148,10 @@ impl DataDir {
         self.volume.write_log_starts()?;
         self.volume.write_high_watermarks()?;
         self.volume.write_recovery_points()?;
+        if let Err(err) = self.volume.write_first_batches() {
+            // The next start only knows fewer segments.
+            tracing::warn!(dir = %self.path().display(), error = %err, "cannot write a checkpoint");
+        }
         self.volume.journal.clear()?;
         // Write the marker last, because it confirms everything above.
         data_dir::write_clean_shutdown(storage, self.path(), epoch)?;

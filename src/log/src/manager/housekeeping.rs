@@ -111,6 +111,7 @@ impl LogManager {
             let written = [
                 if checkpoint { volume.write_recovery_points() } else { Ok(()) },
                 if checkpoint { volume.write_log_starts() } else { Ok(()) },
+                if checkpoint { volume.write_first_batches() } else { Ok(()) },
                 if high_watermark { volume.write_high_watermarks() } else { Ok(()) },
             ];
             for err in written.into_iter().filter_map(Result::err) {

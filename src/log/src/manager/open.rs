@@ -62,10 +62,12 @@ impl LogManager {
             remove_deleted(&*storage, dir.path())?;
             dir.volume.write_log_starts()?;
             // An old high watermark does no harm. It is checked again before a new log gets the name.
-            for err in [dir.volume.write_high_watermarks(), dir.volume.write_cleaner_offsets()]
-                .into_iter()
-                .filter_map(Result::err)
-            {
+            let written = [
+                dir.volume.write_high_watermarks(),
+                dir.volume.write_cleaner_offsets(),
+                dir.volume.forget_first_batches(),
+            ];
+            for err in written.into_iter().filter_map(Result::err) {
                 tracing::warn!(dir = %dir.path().display(), error = %err, "cannot write a checkpoint yet");
             }
         }

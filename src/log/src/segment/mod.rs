@@ -6,6 +6,7 @@
 mod aborts;
 mod aligned_buffer;
 mod cleaned;
+mod first_batch;
 mod index;
 mod last_write;
 mod lookup;
@@ -18,6 +19,7 @@ pub(crate) use scan::{BatchScan, ScanError, Scanned};
 
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
+use crate::first_batches::FirstBatch;
 use crate::index as index_file;
 use crate::storage::{LogFile, OpenMode, Storage};
 use aborts::AbortIndex;
@@ -70,6 +72,10 @@ pub(crate) struct Segment {
     has_aborts: AtomicBool,
     /// The largest timestamp of the first batch, once it is known.
     first_timestamp: Mutex<Option<Timestamp>>,
+    /// The first batch that the file must have, once it is known.
+    first_batch: Mutex<Option<FirstBatch>>,
+    /// Whether the file belongs to another partition.
+    foreign: AtomicBool,
     last_write: LastWrite,
     /// Whether the segment was used since the last [`Segment::release_if_unused`].
     used: AtomicBool,
@@ -124,6 +130,8 @@ impl Segment {
             aborts: Mutex::default(),
             has_aborts: AtomicBool::new(false),
             first_timestamp: Mutex::new(None),
+            first_batch: Mutex::new(None),
+            foreign: AtomicBool::new(false),
             last_write,
             used: AtomicBool::new(false),
             retired: AtomicBool::new(false),

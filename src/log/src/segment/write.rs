@@ -3,6 +3,7 @@
 use super::{LOG_EXTENSION, Scanned, Segment, WriteFailure, index::SegmentIndex, loaded, locked};
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
+use crate::first_batches::FirstBatch;
 use crate::index::{self as index_file, aborted, offset, time};
 use crate::storage::Storage;
 use std::io::{self, IoSlice};
@@ -51,6 +52,7 @@ impl Segment {
         for batch in batches {
             if batch.position == 0 {
                 *locked(&self.first_timestamp) = Some(batch.header.max_timestamp);
+                self.set_first_batch(FirstBatch::of(&batch.header, self.base));
             }
             if let Some(index) = &mut *guard {
                 index.note(&batch, self.base, self.index_interval);
@@ -181,6 +183,7 @@ impl Segment {
             self.rebuild_index()?;
             if position == 0 {
                 *locked(&self.first_timestamp) = None;
+                self.set_first_batch(None);
             }
         }
         Ok(())
@@ -190,6 +193,9 @@ impl Segment {
     pub fn recovered(&self, size: u64, index: SegmentIndex) {
         self.size.store(size, Ordering::Release);
         self.verified.store(size, Ordering::Release);
+        if size == 0 {
+            self.set_first_batch(None);
+        }
         // Recovery writes the undamaged batches again, which changes the modification time.
         self.file_time_changed();
         *locked(&self.index) = Some(index);

@@ -53,7 +53,7 @@ fn swap(sim: &SimStorage, a: &Path, b: &Path) {
 }
 
 /// The offsets that can be read, and the ranges that cannot.
-fn readable(log: &Log) -> (BTreeSet<i64>, Vec<(i64, i64)>) {
+pub fn readable(log: &Log) -> (BTreeSet<i64>, Vec<(i64, i64)>) {
     let (mut found, mut damaged, mut from) = (BTreeSet::new(), Vec::new(), log.log_start_offset());
     while from < log.log_end_offset() {
         match log.read(from, 700, ReadBound::LogEnd, true) {
@@ -78,7 +78,7 @@ fn readable(log: &Log) -> (BTreeSet<i64>, Vec<(i64, i64)>) {
 }
 
 /// Copies all damaged segments from an undamaged log.
-fn repair(log: &Arc<Log>, intact: &Log) {
+pub fn repair(log: &Arc<Log>, intact: &Log) {
     while !log.damaged().is_empty() {
         let mut repair = log.begin_repair().unwrap().expect("nothing else is under way");
         while !repair.is_complete() {

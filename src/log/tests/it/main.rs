@@ -13,6 +13,7 @@ mod conformance;
 mod crash;
 mod damage;
 mod disk_full;
+mod foreign;
 mod gated;
 mod harness;
 mod journal;
