@@ -1,5 +1,8 @@
 //! Compiles the protos without a system protoc, so that a Rust toolchain is the only requirement.
 
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{DescriptorProto, FileDescriptorSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::error::Error;
 use std::fs;
@@ -35,6 +38,9 @@ const WITH_SECRETS: &[&str] = &[
     "thalweg.internal.v1.HashedPassword",
 ];
 
+/// The beginning of the full names of the public API's messages.
+const PUBLIC: &str = ".thalweg.v1.";
+
 fn main() -> Result<(), Box<dyn Error>> {
     for file in FILES {
         println!("cargo:rerun-if-changed={file}");
@@ -45,6 +51,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // The descriptors for gRPC reflection. Without the source information they have a quarter of the size.
     fs::write(out.join("thalweg_descriptor.bin"), compiler.encode_file_descriptor_set())?;
+    fs::write(out.join("repeated_fields.rs"), repeated_fields(&compiler.file_descriptor_set()))?;
     tonic_prost_build::configure()
         // Keeps payloads as the received `Bytes`, without a copy.
         .bytes(".")
@@ -57,4 +64,49 @@ fn main() -> Result<(), Box<dyn Error>> {
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
+}
+
+/// The source of `fields_of` in `scan.rs`: the paths to the repeated fields of each request of the public API.
+fn repeated_fields(protos: &FileDescriptorSet) -> String {
+    let public = || protos.file.iter().filter(|file| file.package() == "thalweg.v1");
+    let mut messages = BTreeMap::new();
+    let mut unnamed: Vec<_> =
+        public().flat_map(|file| &file.message_type).map(|message| (PUBLIC.to_owned(), message)).collect();
+    while let Some((scope, message)) = unnamed.pop() {
+        let name = format!("{scope}{}", message.name());
+        unnamed.extend(message.nested_type.iter().map(|nested| (format!("{name}."), nested)));
+        messages.insert(name, message);
+    }
+    let methods = public().flat_map(|file| &file.service).flat_map(|service| &service.method);
+    let requests: BTreeSet<&str> = methods.map(|method| method.input_type()).collect();
+    let mut source = "fn fields_of(request: TypeId) -> &'static [Field] {\n".to_owned();
+    for request in requests {
+        if let (Some(name), Some(fields)) = (request.strip_prefix(PUBLIC), paths(&messages, request)) {
+            let fields = format!("const FIELDS: &[Field] = &[{fields}]; return FIELDS;");
+            source += &format!("    if request == TypeId::of::<v1::{name}>() {{ {fields} }}\n");
+        }
+    }
+    source + "    &[]\n}\n"
+}
+
+/// The fields of a message that are repeated or contain repeated fields, as a list of `Field`. `None` if there are
+/// none. Lists of numbers are left out, because they need at most eight times their encoded size.
+fn paths(messages: &BTreeMap<String, &DescriptorProto>, message: &str) -> Option<String> {
+    let mut found = Vec::new();
+    for field in &messages.get(message)?.field {
+        let (number, name, inside) = (field.number(), field.name(), paths(messages, field.type_name()));
+        if field.label() == Label::Repeated
+            && matches!(field.r#type(), Type::Message | Type::String | Type::Bytes)
+        {
+            let count = match field.type_name() {
+                ".thalweg.v1.Record" => "records",
+                ".thalweg.v1.Header" => "headers",
+                _ => "counted",
+            };
+            found.push(format!("{count}({number}, {name:?}, &[{}])", inside.unwrap_or_default()));
+        } else if let Some(inside) = inside {
+            found.push(format!("inside({number}, &[{inside}])"));
+        }
+    }
+    (!found.is_empty()).then(|| found.join(", "))
 }

@@ -3,7 +3,8 @@
 //! megabytes when decoded.
 //!
 //! The scan only reads the tags and lengths on the path to a repeated field. Requests that are too short to
-//! exceed a limit are not scanned.
+//! exceed a limit are not scanned. The build script finds these paths in the protos, for every request of the
+//! public API.
 
 use crate::error::ApiError;
 use crate::v1;
@@ -44,97 +45,30 @@ const fn counted(number: u64, name: &'static str, inside: &'static [Field]) -> F
     Field { number, counted: Some(Counted { at: 0, most: MAX_ELEMENTS, name }), inside }
 }
 
-const HEADERS: Field =
-    Field { number: 3, counted: Some(Counted { at: 1, most: MAX_HEADERS, name: "headers" }), inside: &[] };
-const RECORDS: Field = Field {
-    number: 1,
-    counted: Some(Counted { at: 0, most: MAX_RECORDS, name: "records" }),
-    inside: &[HEADERS],
-};
-const PRODUCE: &[Field] = &[inside(3, &[RECORDS])];
-const PRODUCE_STREAM: &[Field] = &[inside(2, PRODUCE)];
-const PARTITIONS: &[Field] = &[counted(1, "partitions", &[])];
-const FETCH_STREAM: &[Field] = &[inside(2, PARTITIONS), inside(3, PARTITIONS)];
-const NAMES: &[Field] = &[counted(1, "names", &[])];
-const TOPICS: &[Field] = &[counted(1, "topics", &[])];
-const CREATE_TOPICS: &[Field] =
-    &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])];
-const CREATE_PARTITIONS: &[Field] = &[counted(3, "assignments", &[])];
-const SUBSCRIPTION: &[Field] = &[counted(1, "topics", &[])];
-const MEMBER: &[Field] = &[inside(4, SUBSCRIPTION)];
-const JOIN: &[Field] = &[inside(1, MEMBER)];
-const HEARTBEAT: &[Field] = &[inside(5, SUBSCRIPTION), inside(6, TOPICS)];
-const COMMIT: &[Field] = &[counted(5, "offsets", &[])];
-const SECOND_TOPICS: &[Field] = &[counted(2, "topics", &[])];
-const FOURTH_TOPICS: &[Field] = &[counted(4, "topics", &[])];
-const GROUP_IDS: &[Field] = &[counted(1, "group_ids", &[])];
-const SEEK: &[Field] = &[counted(1, "positions", &[])];
-const POLL: &[Field] = &[counted(8, "seek", &[]), counted(9, "paused", &[]), inside(10, SUBSCRIPTION)];
-const SUBSCRIBE: &[Field] = &[
-    inside(1, JOIN),
-    inside(3, &[counted(2, "offsets", &[])]),
-    inside(5, SEEK),
-    inside(6, PARTITIONS),
-    inside(7, PARTITIONS),
-    inside(8, SUBSCRIPTION),
-];
-const ALTER_CONFIGS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])];
-
-/// The fields to count in messages of type `T`. The compiler evaluates the comparisons, because they only
-/// depend on the type.
-fn fields_of<T: 'static>() -> &'static [Field] {
-    let is = |other| TypeId::of::<T>() == other;
-    if is(TypeId::of::<v1::ProduceStreamRequest>()) {
-        PRODUCE_STREAM
-    } else if is(TypeId::of::<v1::ProduceRequest>()) {
-        PRODUCE
-    } else if is(TypeId::of::<v1::FetchStreamRequest>()) {
-        FETCH_STREAM
-    } else if is(TypeId::of::<v1::FetchRequest>())
-        || is(TypeId::of::<v1::ListOffsetsRequest>())
-        || is(TypeId::of::<v1::DeleteRecordsRequest>())
-    {
-        PARTITIONS
-    } else if is(TypeId::of::<v1::DescribeTopicsRequest>()) || is(TypeId::of::<v1::DeleteTopicsRequest>()) {
-        NAMES
-    } else if is(TypeId::of::<v1::MetadataRequest>()) || is(TypeId::of::<v1::WatchMetadataRequest>()) {
-        TOPICS
-    } else if is(TypeId::of::<v1::CreateTopicsRequest>()) {
-        CREATE_TOPICS
-    } else if is(TypeId::of::<v1::CreatePartitionsRequest>()) {
-        CREATE_PARTITIONS
-    } else if is(TypeId::of::<v1::AlterConfigsRequest>()) {
-        ALTER_CONFIGS
-    } else if is(TypeId::of::<v1::SubscribeRequest>()) {
-        SUBSCRIBE
-    } else if is(TypeId::of::<v1::HeartbeatRequest>()) {
-        HEARTBEAT
-    } else if is(TypeId::of::<v1::CommitOffsetsRequest>()) {
-        COMMIT
-    } else if is(TypeId::of::<v1::FetchOffsetsRequest>()) {
-        FOURTH_TOPICS
-    } else if is(TypeId::of::<v1::DeleteOffsetsRequest>()) || is(TypeId::of::<v1::ResetOffsetsRequest>()) {
-        SECOND_TOPICS
-    } else if is(TypeId::of::<v1::DescribeGroupsRequest>()) || is(TypeId::of::<v1::DeleteGroupsRequest>()) {
-        GROUP_IDS
-    } else if is(TypeId::of::<v1::JoinRequest>()) {
-        JOIN
-    } else if is(TypeId::of::<v1::PollRequest>()) {
-        POLL
-    } else {
-        &[]
-    }
+/// Like [`counted`], for the records of a produce request.
+const fn records(number: u64, name: &'static str, inside: &'static [Field]) -> Field {
+    Field { number, counted: Some(Counted { at: 0, most: MAX_RECORDS, name }), inside }
 }
+
+/// Like [`counted`], for the headers of records. They have a count of their own.
+const fn headers(number: u64, name: &'static str, inside: &'static [Field]) -> Field {
+    Field { number, counted: Some(Counted { at: 1, most: MAX_HEADERS, name }), inside }
+}
+
+// Defines `fn fields_of(request: TypeId) -> &'static [Field]`.
+include!(concat!(env!("OUT_DIR"), "/repeated_fields.rs"));
 
 /// Checks an encoded message of type `T`. Malformed bytes are ignored, because the decoder refuses them.
 ///
 /// Errors: `INVALID_REQUEST` with the field that has too many elements.
 pub fn check<T: 'static>(bytes: &[u8]) -> Result<(), ApiError> {
-    let fields = fields_of::<T>();
-    if fields.is_empty() || bytes.len() / MIN_ELEMENT_BYTES <= MAX_RECORDS.min(MAX_ELEMENTS) {
+    if bytes.len() / MIN_ELEMENT_BYTES <= MAX_RECORDS.min(MAX_ELEMENTS) {
         return Ok(());
     }
-    scan_fields(bytes, fields, &mut [0; COUNTS])
+    match fields_of(TypeId::of::<T>()) {
+        [] => Ok(()),
+        fields => scan_fields(bytes, fields, &mut [0; COUNTS]),
+    }
 }
 
 fn scan_fields(
@@ -232,6 +166,20 @@ mod tests {
         let command = Some(v1::subscribe_request::Command::Commit(command));
         let subscribe = v1::SubscribeRequest { command, dealt_with: None };
         assert_eq!(refused(&subscribe).as_deref(), Some("offsets"));
+    }
+
+    #[test]
+    fn requests_of_all_services_are_counted() {
+        let ids = |count| v1::DescribeTransactionsRequest { transactional_ids: vec![String::new(); count] };
+        assert_eq!(refused(&ids(MAX_ELEMENTS)), None);
+        assert_eq!(refused(&ids(MAX_ELEMENTS + 1)).as_deref(), Some("transactional_ids"));
+        let rules = v1::AddAccessRulesRequest { rules: vec![v1::AccessRule::default(); MAX_ELEMENTS + 1] };
+        assert_eq!(refused(&rules).as_deref(), Some("rules"));
+        // The commit is a request of its own too.
+        let offsets = vec![v1::OffsetToCommit::default(); MAX_ELEMENTS + 1];
+        let commit = Some(v1::CommitOffsetsRequest { offsets, ..Default::default() });
+        let offsets = v1::AddOffsetsRequest { commit, ..Default::default() };
+        assert_eq!(refused(&offsets).as_deref(), Some("offsets"));
     }
 
     #[test]
