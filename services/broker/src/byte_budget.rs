@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// Counts bytes in memory against a limit, over all connections.
 ///
@@ -14,6 +14,8 @@ pub struct ByteBudget {
     limit: usize,
     used: AtomicUsize,
     freed: Notify,
+    // One permit; see `room_or_turn`.
+    turn: Arc<Semaphore>,
     refused: AtomicU64,
     held_back: AtomicU64,
 }
@@ -22,7 +24,8 @@ impl ByteBudget {
     /// A budget of `limit` bytes.
     pub fn new(limit: usize) -> Arc<ByteBudget> {
         let (refused, held_back) = (AtomicU64::new(0), AtomicU64::new(0));
-        Arc::new(ByteBudget { limit, used: AtomicUsize::new(0), freed: Notify::new(), refused, held_back })
+        let (used, freed, turn) = (AtomicUsize::new(0), Notify::new(), Arc::new(Semaphore::new(1)));
+        Arc::new(ByteBudget { limit, used, freed, turn, refused, held_back })
     }
 
     /// How many requests were refused because there was no room.
@@ -71,6 +74,17 @@ impl ByteBudget {
                 self.held_back.fetch_add(1, Ordering::Relaxed);
             }
             freed.await;
+        }
+    }
+
+    /// Waits until there is room, or until it is this caller's turn to go on without room. One caller at a time has
+    /// the turn, until it drops the permit. This is for callers that free their bytes only after they got more:
+    /// otherwise they would wait for each other. Cancel safe.
+    pub async fn room_or_turn(&self) -> Option<OwnedSemaphorePermit> {
+        tokio::select! {
+            biased;
+            () = self.room() => None,
+            turn = Arc::clone(&self.turn).acquire_owned() => turn.ok(),
         }
     }
 

@@ -138,6 +138,8 @@ pub struct ConfigError {
 /// The largest message that the broker reads, in bytes: the largest batch that a topic can allow, and the fields
 /// around it.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = MAX_MESSAGE_BYTES as usize + 64 * 1024;
+/// The largest message without records that the broker reads, in bytes.
+const MAX_CONTROL_REQUEST_BYTES: usize = 8 * 1024 * 1024 + 64 * 1024;
 /// The most bytes of produce requests that are appended and not yet acknowledged, over all connections.
 pub const DEFAULT_IN_FLIGHT_BYTES: usize = 128 * 1024 * 1024;
 /// The most bytes of incomplete requests, over all connections.
@@ -167,9 +169,9 @@ pub struct BrokerLimits {
     /// The most bytes of produce requests in flight, over all connections. Beyond it, the broker stops
     /// reading produce streams and refuses unary calls with `THROTTLED`.
     pub in_flight_bytes: usize,
-    /// The most bytes of incomplete requests, over all connections. Beyond it, the broker stops reading
-    /// incomplete requests, and refuses those that take longer than 5 s with `THROTTLED`. Beyond twice this
-    /// limit, it refuses all but small requests at once.
+    /// The most bytes of incomplete requests, over all connections. Beyond it, the broker reads only
+    /// one incomplete request at a time, and refuses those that take longer than 5 s with `THROTTLED`. Beyond twice
+    /// this limit, it refuses all but small requests at once.
     pub half_received_bytes: usize,
     /// The most bytes of requests in flight on one produce stream. Beyond it, the broker stops reading the
     /// stream.
@@ -208,6 +210,11 @@ impl Default for BrokerLimits {
 }
 
 impl BrokerLimits {
+    /// The largest message without records that the broker reads, in bytes.
+    pub(crate) fn max_control_request_bytes(&self) -> usize {
+        self.max_request_bytes.min(MAX_CONTROL_REQUEST_BYTES)
+    }
+
     fn validate(&self) -> Result<(), ConfigError> {
         let all = [
             ("limits.max_request_bytes", self.max_request_bytes),

@@ -38,6 +38,22 @@ async fn batches_above_max_message_bytes_are_refused() {
     canary.check(&api).await;
 }
 
+/// Together the records are larger than the memory for incomplete requests.
+#[test]
+fn records_as_large_as_a_topic_allows_are_written_at_the_same_time() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t", "--config", "max.message.bytes=64MiB"]).run().ok();
+    let line = "x".repeat(40 << 20);
+    let write = || dev.cli(&["produce", "t", "--max-request-size", "64MiB"]).input(line.clone());
+    std::thread::scope(|scope| {
+        for command in [write(), write()] {
+            scope.spawn(move || command.run().ok());
+        }
+    });
+    let read = dev.cli(&["consume", "t", "--from-beginning", "--until-end"]).run().ok().text();
+    assert!(read == format!("{line}\n{line}\n"), "{} bytes were read", read.len());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_message_over_the_servers_own_limit_is_refused() {
     let dev = Dev::start();

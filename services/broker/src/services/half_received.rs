@@ -3,13 +3,15 @@
 //!
 //! ```text
 //!   bytes held by all    0 ──────────── limit ───────────────── twice the limit
-//!   read more?           yes            only when there is room   no: THROTTLED, unless the message is small
+//!   read more?           yes            one message at a time     no: THROTTLED, unless the message is small
 //! ```
 //! While a message waits for room, the broker does not read it, and HTTP/2 flow control stops the sender. If
 //! there is still no room after [`ROOM_TIMEOUT`], the message is refused with `THROTTLED`. So a peer that
-//! sends slowly, or stops in the middle of a message, cannot block others.
+//! sends slowly, or stops in the middle of a message, cannot block others. The message that has waited longest is
+//! read to its end without room. So large messages that fill the budget together do not wait for each other.
 
 use crate::byte_budget::{ByteBudget, Charge};
+use futures_util::future::BoxFuture;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
@@ -32,7 +35,9 @@ const SMALL_BYTES: usize = 16 * 1024;
 /// dropped.
 pub struct HalfReceived {
     held: Charge,
-    room: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    room: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
+    // Set while this message may be read without room.
+    turn: Option<OwnedSemaphorePermit>,
     timer: Option<Pin<Box<Sleep>>>,
     is_timer_set: bool,
     room_timeout: Duration,
@@ -45,6 +50,7 @@ impl HalfReceived {
         HalfReceived {
             held: budget.charge(0),
             room: None,
+            turn: None,
             timer: None,
             is_timer_set: false,
             room_timeout: ROOM_TIMEOUT,
@@ -61,7 +67,7 @@ impl HalfReceived {
     pub fn clear(&mut self) {
         if self.bytes() > 0 {
             self.held.resize(0);
-            self.room = None;
+            (self.room, self.turn) = (None, None);
         }
         self.is_timer_set = false;
     }
@@ -81,16 +87,19 @@ impl HalfReceived {
     /// Ready when more of the message may be read. Errors: `THROTTLED`, after [`ROOM_TIMEOUT`].
     pub fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if self.held.budget().has_room() {
-            self.room = None;
+            (self.room, self.turn) = (None, None);
+            return Poll::Ready(Ok(()));
+        }
+        if self.turn.is_some() {
             return Poll::Ready(Ok(()));
         }
         let budget = self.held.budget();
         let room = self.room.get_or_insert_with(|| {
             let budget = Arc::clone(budget);
-            Box::pin(async move { budget.room().await })
+            Box::pin(async move { budget.room_or_turn().await })
         });
-        if room.as_mut().poll(context).is_ready() {
-            self.room = None;
+        if let Poll::Ready(turn) = room.as_mut().poll(context) {
+            (self.room, self.turn) = (None, turn);
             return Poll::Ready(Ok(()));
         }
         self.poll_overdue(context).map(Err)
@@ -146,20 +155,39 @@ mod tests {
         let (mut slow, mut next) = (with_short_timeouts(&budget), HalfReceived::new(&budget));
         slow.hold(100_000).unwrap();
         next.hold(20_000).unwrap();
-        assert!(room(&mut slow).is_none() && room(&mut next).is_none(), "both wait");
+        assert!(room(&mut slow).unwrap().is_ok() && room(&mut next).is_none(), "only the first goes on");
         assert!(next.hold(100_001).is_err(), "nobody goes beyond twice the limit");
         slow.hold(180_000).unwrap();
         let mut small = HalfReceived::new(&budget);
         small.hold(SMALL_BYTES).unwrap();
         drop(small);
 
-        let status = poll_fn(|context| slow.poll_room(context)).await.unwrap_err();
+        let status = poll_fn(|context| slow.poll_overdue(context)).await;
         assert_eq!(ApiError::from_status(&status).unwrap().code, ErrorCode::Throttled);
         assert!(room(&mut next).is_none());
         drop(slow);
         assert!(room(&mut next).unwrap().is_ok(), "there is room now");
         next.clear();
         assert_eq!(budget.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn messages_that_fill_the_budget_together_are_read_one_after_the_other() {
+        let budget = ByteBudget::new(100_000);
+        let mut all = [(); 3].map(|()| HalfReceived::new(&budget));
+        all.iter_mut().for_each(|half| half.hold(50_000).unwrap());
+        let go_on =
+            |all: &mut [HalfReceived]| all.iter_mut().map(|half| room(half).is_some()).collect::<Vec<_>>();
+        assert_eq!(go_on(&mut all), [true, false, false]);
+        all[0].hold(90_000).unwrap();
+        assert_eq!(go_on(&mut all), [true, false, false]);
+        all[0].clear();
+        assert_eq!(go_on(&mut all[1..]), [true, false], "there is still no room");
+
+        let mut late = with_short_timeouts(&budget);
+        late.hold(20_000).unwrap();
+        let status = poll_fn(|context| late.poll_room(context)).await.unwrap_err();
+        assert_eq!(ApiError::from_status(&status).unwrap().code, ErrorCode::Throttled);
     }
 
     #[tokio::test]

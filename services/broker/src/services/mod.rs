@@ -65,7 +65,7 @@ type Answers<T> = Pin<Box<dyn futures_util::Stream<Item = Result<T, Status>> + S
 
 /// The services of the public port, with health and reflection.
 pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
-    let max_message_bytes = node.config.limits.max_request_bytes;
+    let max_message_bytes = node.config.limits.max_control_request_bytes();
     let budget = Arc::clone(&node.half_received);
     let control = Some(&node.access);
     let builder = GrpcServer::builder("broker")
@@ -129,7 +129,7 @@ pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     config.max_header_list_size = config.max_header_list_size.max(DEFAULT_MAX_HEADER_LIST_SIZE);
     config.max_concurrent_streams = config.max_concurrent_streams.max(FORWARDED_CALLS);
     config.max_pending_accept_reset_streams = config.max_pending_accept_reset_streams.max(FORWARDED_RESETS);
-    let max_message_bytes = node.config.limits.max_request_bytes;
+    let max_message_bytes = node.config.limits.max_control_request_bytes();
     let limits = Limits { control: None, budget: &budget, max_message_bytes };
     let markers =
         TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(node)));
@@ -151,8 +151,9 @@ fn records(
 ) -> GrpcServerBuilder {
     let Limits { control, budget, max_message_bytes } = limits;
     let producer = Arc::new(producer::Producer { node: Arc::clone(node), listener });
+    let with_records = Limits { max_message_bytes: node.config.limits.max_request_bytes, ..limits };
     let producers = ProducerServiceServer::new(Guarded::new(Arc::clone(&producer), control))
-        .max_decoding_message_size(max_message_bytes);
+        .max_decoding_message_size(with_records.max_message_bytes);
     let consumer = Arc::new(consumer::Consumer { node: Arc::clone(node), listener });
     let consumers = ConsumerServiceServer::new(Guarded::new(Arc::clone(&consumer), control))
         .max_decoding_message_size(max_message_bytes);
@@ -171,7 +172,7 @@ fn records(
         max_message_bytes,
     );
     builder
-        .service(limits.around_streams(writes))
+        .service(with_records.around_streams(writes))
         .service(limits.around_streams(reads))
         .service(limits.around(transactions))
         .service(limits.around(admins))

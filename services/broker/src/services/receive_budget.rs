@@ -141,6 +141,10 @@ mod tests {
     #[tokio::test]
     async fn incomplete_requests_count_until_they_are_dropped() {
         let budget = ByteBudget::new(LIMIT);
+        let _turn_of_another = {
+            let _full = budget.charge(LIMIT);
+            budget.room_or_turn().await.unwrap()
+        };
         let (mut first, mut second) =
             (counted(&budget, 2 * LIMIT, LIMIT + 1000), counted(&budget, 2 * LIMIT, LIMIT));
         assert!(next(&mut first).unwrap().unwrap().is_ok());
