@@ -81,7 +81,7 @@ impl BulkReads {
         }
     }
 
-    /// Notes a request of a producer.
+    /// Notes a request of a producer, or batches from a leader: producers with acks=all wait for followers too.
     pub fn wrote(&self) {
         self.last_write.store(self.now(), Ordering::Relaxed);
     }

@@ -331,6 +331,7 @@ fn spawn_tasks(
         own_epoch: node.controller.watch_epoch(),
         replicas: replicas(),
         clock: clock(),
+        bulk_reads: Arc::clone(&node.engine.bulk_reads),
         config: FollowerConfig {
             throttled_rate: Some(node.config.replication.throttled_rate),
             ..FollowerConfig::default()

@@ -49,6 +49,12 @@ pub async fn fetch(
         let until = deadline.map_or(until, |deadline| until.min(deadline));
         poll.wait(node, until).await;
     }
+    let old_bytes = poll.old_bytes();
+    let pause = if old_bytes > 0 { node.engine.bulk_reads.reserve(old_bytes) } else { Duration::ZERO };
+    if !pause.is_zero() {
+        let until = Instant::now() + pause;
+        tokio::time::sleep_until(deadline.map_or(until, |deadline| until.min(deadline))).await;
+    }
     poll.confirm_leaders(node, deadline).await;
     poll.answer(is_single)
 }
@@ -173,6 +179,13 @@ impl LongPoll {
             || !self.refused.is_empty()
             || self.entries.iter().any(|entry| entry.error.is_some())
             || self.entries.iter().all(|entry| entry.bytes >= entry.max_bytes)
+    }
+
+    /// The bytes that were read from partitions whose reader is behind.
+    fn old_bytes(&self) -> usize {
+        let is_behind =
+            |entry: &&Entry| entry.last.as_ref().is_some_and(|last| last.next_offset < last.readable_end);
+        self.entries.iter().filter(is_behind).map(|entry| entry.bytes).sum()
     }
 
     fn read_all(&mut self, node: &Node) {

@@ -4,6 +4,7 @@ use super::config::FollowerConfig;
 use super::stream_state::Class;
 use super::stream_task::{Command, Commands, Moves, StreamTask, TaskContext};
 use super::throttle::Throttle;
+use crate::bulk_reads::BulkReads;
 use crate::replicas::{Assignment, Partition, ReplicaManager, Target};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct FollowerContext {
     pub replicas: Arc<ReplicaManager>,
     /// The time, for logs.
     pub clock: Arc<ClusterClock>,
+    /// Learns that producers wait for this broker.
+    pub bulk_reads: Arc<BulkReads>,
     /// The settings.
     pub config: FollowerConfig,
 }

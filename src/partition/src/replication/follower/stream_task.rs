@@ -420,6 +420,9 @@ impl StreamTask {
                 self.ended(key, epoch, received.news.slot, end, now);
             }
         }
+        if total > 0 {
+            self.shared.seams.bulk_reads.wrote();
+        }
         total
     }
 
