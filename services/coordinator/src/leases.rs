@@ -3,7 +3,6 @@
 use crate::mailboxes::ShardMailbox;
 use crate::node::Node;
 use crate::serving::{Groups, HostedShard, LeasedShard, serve};
-use crate::shard::{ClusterTopics, Patterns};
 use crate::transactions::TransactionShard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +25,6 @@ pub async fn follow_leases(node: Arc<Node>) -> Result<(), JoinError> {
     let (mut versions, mut epochs) = (node.metadata.watch(), node.membership.epoch.subscribe());
     let mut running: BTreeMap<TopicPartition, RunningShard> = BTreeMap::new();
     let mut tasks = JoinSet::new();
-    let patterns = Patterns::default();
     let mut seen = None;
     loop {
         let epoch = *epochs.borrow_and_update();
@@ -34,7 +32,8 @@ pub async fn follow_leases(node: Arc<Node>) -> Result<(), JoinError> {
         let image = node.metadata.snapshot();
         if seen != Some(image.version()) {
             seen = Some(image.version());
-            node.topics.send_replace(Arc::new(ClusterTopics::new(Arc::clone(&image), patterns.clone())));
+            let before = Arc::clone(&node.topics.borrow());
+            node.topics.send_replace(Arc::new(before.with_image(Arc::clone(&image))));
         }
         follow(&node, &image, epoch, &mut running, &mut tasks);
         tokio::select! {

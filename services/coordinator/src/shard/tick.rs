@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::TopicName;
-use thalweg_core::group::{Change, GroupId, MemberId};
+use thalweg_core::group::{Change, Group, GroupId, MemberId};
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::topic_changes::KnownTopic;
 
@@ -137,6 +137,8 @@ impl Shard {
             self.finish_transactions(topics, now, out);
         }
         let mut changed: Vec<(TopicName, Option<KnownTopic>, KnownTopic)> = Vec::new();
+        // The topics that were created, extended or deleted. `None`: any subscription may mean other topics now.
+        let mut names: Option<BTreeSet<TopicName>> = None;
         if let Some(before) = &before {
             let changes = image.changes_since(before);
             for topic in &changes.changed {
@@ -150,8 +152,14 @@ impl Shard {
             if changes.removed.is_empty() && changed.is_empty() && same_rights {
                 return;
             }
+            let removed = changes.removed.iter().map(|topic| &topic.name);
+            let all = removed.chain(changed.iter().map(|(name, ..)| name));
+            names = same_rights.then(|| all.cloned().collect());
         }
-        let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
+        let is_affected =
+            |group: &Group| names.as_ref().is_none_or(|names| group.may_read_any(names, topics));
+        let affected = self.groups.iter().filter(|(_, entry)| is_affected(&entry.group));
+        let ids: Vec<GroupId> = affected.map(|(id, _)| id.clone()).collect();
         for id in ids {
             let group = self.group(&id);
             let follow =

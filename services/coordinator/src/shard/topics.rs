@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_core::access::{Operation, Principal, Resource};
 use thalweg_core::group::heartbeat::MAX_PATTERN;
 use thalweg_core::group::{TopicLookup, TopicSpec};
-use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::{TopicId, TopicName};
 
 /// Maximum size in bytes of a compiled pattern and of its match cache.
@@ -92,6 +92,31 @@ impl ClusterTopics {
     pub fn new(image: Arc<MetadataImage>, patterns: Patterns) -> ClusterTopics {
         ClusterTopics { image, patterns, matches: Mutex::default() }
     }
+
+    /// The topics of a later image. The known patterns are compared only with the topics that have changed.
+    pub fn with_image(&self, image: Arc<MetadataImage>) -> ClusterTopics {
+        let mut matches = self.matches.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if !matches.is_empty() {
+            let changes = image.changes_since(&self.image);
+            for (pattern, names) in &mut matches {
+                let Ok(regex) = self.patterns.compiled(pattern) else { continue };
+                for topic in changes.removed.iter().chain(&changes.changed) {
+                    let now = image.topic(topic.name.as_str());
+                    match (names.contains(&topic.name), now.is_some_and(|now| is_match(&regex, now))) {
+                        (false, true) => drop(Arc::make_mut(names).insert(topic.name.clone())),
+                        (true, false) => drop(Arc::make_mut(names).remove(&topic.name)),
+                        _ => {}
+                    }
+                }
+            }
+        }
+        ClusterTopics { image, patterns: self.patterns.clone(), matches: Mutex::new(matches) }
+    }
+}
+
+/// Whether a group with this pattern reads the topic.
+fn is_match(pattern: &Regex, topic: &TopicImage) -> bool {
+    !topic.internal && pattern.is_match(topic.name.as_str().as_bytes())
 }
 
 impl TopicLookup for ClusterTopics {
@@ -107,8 +132,7 @@ impl TopicLookup for ClusterTopics {
         }
         let found = match self.patterns.compiled(pattern) {
             Ok(regex) => {
-                let users = self.image.topics().filter(|topic| !topic.internal);
-                let names = users.filter(|topic| regex.is_match(topic.name.as_str().as_bytes()));
+                let names = self.image.topics().filter(|topic| is_match(&regex, topic));
                 Arc::new(names.map(|topic| topic.name.clone()).collect())
             }
             // Patterns are checked when a member joins. An older version may have accepted this one.

@@ -147,18 +147,32 @@ impl Group {
         changed.then(|| Change::Group(Some(self.with_next_epoch())))
     }
 
+    /// Whether the creation, growth or deletion of these topics may matter to the group: it has offsets of one of
+    /// them, or a subscription includes one or may have included it.
+    pub fn may_read_any(&self, names: &BTreeSet<TopicName>, topics: &(impl TopicLookup + ?Sized)) -> bool {
+        let has_offsets =
+            |name| self.offsets_of(name).next().is_some() || self.pending.of_topic(name).next().is_some();
+        let matches = |pattern: &str| {
+            let matching = topics.matching(pattern);
+            names.iter().any(|name| matching.contains(name) || topics.topic(name).is_none())
+        };
+        names.iter().any(has_offsets)
+            || self
+                .subscriptions()
+                .any(|wish| !wish.topics.is_disjoint(names) || wish.pattern.as_deref().is_some_and(matches))
+    }
+
+    /// The members' subscriptions. Most members share one, which then comes only once.
+    fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        let mut last: Option<&Arc<Subscription>> = None;
+        let all = self.members.values().map(|member| &member.subscription);
+        all.filter(move |wish| last.replace(*wish).is_none_or(|last| !Arc::ptr_eq(last, wish)))
+            .map(|wish| &**wish)
+    }
+
     /// The topic names that the members subscribe to, including names that match their patterns.
     pub(super) fn subscribed(&self, topics: &(impl TopicLookup + ?Sized)) -> BTreeSet<TopicName> {
-        let mut names = BTreeSet::new();
-        let mut last: Option<&Arc<Subscription>> = None;
-        for wish in self.members.values().map(|member| &member.subscription) {
-            // Most members share one subscription.
-            if last.replace(wish).is_some_and(|last| Arc::ptr_eq(last, wish)) {
-                continue;
-            }
-            names.extend(readable(wish, topics));
-        }
-        names
+        self.subscriptions().flat_map(|wish| readable(wish, topics)).collect()
     }
 
     fn resolve(&self, topics: &(impl TopicLookup + ?Sized)) -> Resolved<'_> {

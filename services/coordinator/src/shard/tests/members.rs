@@ -367,3 +367,20 @@ fn errors_of_invalid_heartbeats_name_the_field() {
     assert_eq!(refused(&|beat| beat.has = Some(has.clone())), "has.topics.topic_id");
     assert!(!rig.has_group("g"), "what is refused leaves nothing behind");
 }
+
+#[test]
+fn the_matches_of_a_pattern_follow_the_topics() {
+    use thalweg_core::group::TopicLookup;
+
+    let mut rig = Rig::new(1);
+    let matching = |rig: &Rig| rig.topics.matching("t.*").iter().map(ToString::to_string).collect::<Vec<_>>();
+    let before = rig.topics.matching("t.*");
+    rig.create("other", 1);
+    rig.create_topic("t-internal", 1, true);
+    rig.grow("t", 2);
+    assert!(Arc::ptr_eq(&before, &rig.topics.matching("t.*")), "the topics were not searched again");
+    rig.create("two", 1);
+    assert_eq!(matching(&rig), ["t", "two"]);
+    rig.delete("t");
+    assert_eq!(matching(&rig), ["two"]);
+}

@@ -123,7 +123,7 @@ impl Rig {
     /// Changes the metadata and informs the shard at once.
     fn command(&mut self, command: Command) {
         run(&mut self.image, command);
-        self.topics = ClusterTopics::new(Arc::new(self.image.clone()), Patterns::default());
+        self.topics = self.topics.with_image(Arc::new(self.image.clone()));
         let mut out = Output::default();
         self.shard.topics_changed(&self.topics, self.now, &mut out);
         self.take_in(out);
