@@ -5,6 +5,7 @@
 //! tools skip them.
 
 use super::TransactionalId;
+use super::marker::Outcome;
 use super::state::{
     EpochChange, ProducerIdentity, TransactionMetadata, TransactionPartitions, TransactionState,
 };
@@ -30,6 +31,7 @@ mod tag {
     pub(super) const LAST_EPOCH: usize = 1_000;
     pub(super) const EPOCH_CHANGE: usize = 1_001;
     pub(super) const METADATA_VERSION: usize = 1_002;
+    pub(super) const EARLIER_END: usize = 1_003;
 }
 
 /// The maximum number of tagged fields. A newer version may write fields that this version does not know.
@@ -136,6 +138,10 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
     put(tag::EPOCH_CHANGE, &(metadata.change as i8).to_be_bytes(), metadata.change == EpochChange::TakenOver);
     let version = metadata.metadata_version;
     put(tag::METADATA_VERSION, &version.get().to_be_bytes(), version == MetadataVersion(0));
+    if let Some((epoch, outcome)) = metadata.earlier {
+        let [high, low] = epoch.get().to_be_bytes();
+        put(tag::EARLIER_END, &[high, low, u8::from(outcome == Outcome::Commit)], false);
+    }
     put_varint(to, count);
     to.extend(tags);
 }
@@ -164,6 +170,7 @@ fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordError> {
         next_producer_id: ProducerId::NONE,
         last: ProducerIdentity::NONE,
         change: EpochChange::TakenOver,
+        earlier: None,
         timeout_ms,
         state,
         partitions,
@@ -235,6 +242,11 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
             }
             tag::METADATA_VERSION => {
                 metadata.metadata_version = MetadataVersion(u64::from_be_bytes(value.take()?));
+            }
+            tag::EARLIER_END => {
+                let [high, low, is_commit] = value.take()?;
+                let outcome = if is_commit == 1 { Outcome::Commit } else { Outcome::Abort };
+                metadata.earlier = Some((ProducerEpoch(i16::from_be_bytes([high, low])), outcome));
             }
             _ => {}
         }

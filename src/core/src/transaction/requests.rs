@@ -11,7 +11,7 @@ use super::state::{
 };
 use crate::metadata::command::Refusal;
 use crate::planted::{Bug, planted};
-use crate::{ErrorCode, MetadataVersion, ProducerId, Timestamp};
+use crate::{ErrorCode, MetadataVersion, ProducerEpoch, ProducerId, Timestamp};
 
 /// What a call changes, and how it is answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +36,12 @@ type Decided = Result<Decision, Refusal>;
 /// Answers without a change.
 fn unchanged(identity: ProducerIdentity) -> Decided {
     Ok(Decision { next: None, answer: Answer::Producer(identity) })
+}
+
+/// Answers a caller whose epoch has ended, and the next one too. The answer is the one that it got or would have got
+/// before: its next call then learns that the server has aborted the next epoch.
+fn successor(who: ProducerIdentity) -> Decided {
+    unchanged(ProducerIdentity { epoch: ProducerEpoch(who.epoch.get().saturating_add(1)), ..who })
 }
 
 const WAIT: Decision = Decision { next: None, answer: Answer::WhenComplete };
@@ -83,6 +89,7 @@ pub fn init_producer(known: Option<&TransactionMetadata>, init: Init, now: Times
         Some(who) if who == known.last && known.change != EpochChange::TakenOver => {
             return renewed_already(known, timeout_ms, fresh, now);
         }
+        Some(who) if who != known.last && known.end_of(who).is_some() => return successor(who),
         Some(who) => return fenced(who),
     };
     match known.state {
@@ -188,8 +195,8 @@ pub fn end(
     let known = existing(known)?;
     let confuse = |current: &ProducerIdentity| planted(Bug::RepeatedCommitEndsNext) && current.id == who.id;
     let who = known.current().filter(confuse).unwrap_or(who);
-    if who == known.last {
-        return end_again(known, who, outcome, fresh, now);
+    if let Some(change) = known.end_of(who) {
+        return end_again(known, who, change, outcome, fresh, now);
     }
     if known.current() != Some(who) {
         return fenced(who);
@@ -197,10 +204,7 @@ pub fn end(
     if who.epoch >= LAST_PRODUCER_EPOCH {
         check_fresh(fresh)?;
     }
-    let change = match outcome {
-        Outcome::Commit => EpochChange::Committed,
-        Outcome::Abort => EpochChange::Aborted,
-    };
+    let change = outcome.into();
     match (known.state, outcome) {
         (TransactionState::PrepareCommit | TransactionState::PrepareAbort, _) => Ok(WAIT),
         (TransactionState::Ongoing, _) => changed(known.decide(outcome, change, fresh, now)),
@@ -216,15 +220,16 @@ pub fn end(
     }
 }
 
-/// The epoch was raised since the caller's transaction, so it has ended.
+/// The epoch was raised since the caller's transaction, so it has ended. `change` says how.
 fn end_again(
     known: &TransactionMetadata,
     who: ProducerIdentity,
+    change: EpochChange,
     outcome: Outcome,
     fresh: ProducerId,
     now: Timestamp,
 ) -> Decided {
-    match (known.change, outcome) {
+    match (change, outcome) {
         (EpochChange::TakenOver, _) => return fenced(who),
         (EpochChange::Committed, Outcome::Commit) => {}
         (EpochChange::Committed, Outcome::Abort) => {
@@ -237,6 +242,9 @@ fn end_again(
             return refuse(ErrorCode::InvalidTransactionState, "the transaction is aborted");
         }
         (_, Outcome::Abort) => {}
+    }
+    if who != known.last {
+        return successor(who);
     }
     match (known.current(), known.state.decided()) {
         (Some(current), _) => unchanged(current),
@@ -283,8 +291,7 @@ fn existing(known: Option<&TransactionMetadata>) -> Result<&TransactionMetadata,
 
 /// Why a caller that does not have the current identity cannot write.
 fn ended(known: &TransactionMetadata, who: ProducerIdentity) -> Refusal {
-    let change = if who == known.last { known.change } else { EpochChange::TakenOver };
-    let (code, message) = match change {
+    let (code, message) = match known.end_of(who).unwrap_or(EpochChange::TakenOver) {
         EpochChange::TakenOver => {
             let message = format!("another producer uses the transactional id now; {who} must stop");
             return Refusal::new(ErrorCode::ProducerFenced, message);

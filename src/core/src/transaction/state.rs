@@ -105,6 +105,15 @@ impl EpochChange {
     ];
 }
 
+impl From<Outcome> for EpochChange {
+    fn from(outcome: Outcome) -> EpochChange {
+        match outcome {
+            Outcome::Commit => EpochChange::Committed,
+            Outcome::Abort => EpochChange::Aborted,
+        }
+    }
+}
+
 /// The partitions of a transaction, by topic.
 pub type TransactionPartitions = BTreeMap<TopicName, BTreeSet<PartitionId>>;
 
@@ -121,6 +130,10 @@ pub struct TransactionMetadata {
     pub last: ProducerIdentity,
     /// What ended `last`.
     pub change: EpochChange,
+    /// If the server has aborted `last`: the newest epoch of the same producer id that the producer ended itself,
+    /// and how. The server has aborted all epochs after it. The producer may never have used them, because a new
+    /// owner of the shard takes the next transaction for open.
+    pub earlier: Option<(ProducerEpoch, Outcome)>,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
     /// The state.
@@ -144,6 +157,7 @@ impl TransactionMetadata {
             next_producer_id: ProducerId::NONE,
             last: ProducerIdentity::NONE,
             change: EpochChange::TakenOver,
+            earlier: None,
             timeout_ms,
             state: TransactionState::Empty,
             partitions: TransactionPartitions::new(),
@@ -160,6 +174,18 @@ impl TransactionMetadata {
             return Some(ProducerIdentity::first(self.next_producer_id));
         }
         Some(self.producer).filter(|producer| producer.epoch <= LAST_PRODUCER_EPOCH)
+    }
+
+    /// What ended the epoch of `who`. `None` if it has not ended, or if it is too old.
+    pub(super) fn end_of(&self, who: ProducerIdentity) -> Option<EpochChange> {
+        if who == self.last {
+            return Some(self.change);
+        }
+        let (epoch, outcome) = self.earlier.filter(|_| who.id == self.last.id)?;
+        if who.epoch == epoch {
+            return Some(outcome.into());
+        }
+        (epoch < who.epoch && who.epoch < self.last.epoch).then_some(self.change)
     }
 
     /// The number of partitions in the transaction.
@@ -206,7 +232,14 @@ impl TransactionMetadata {
             Outcome::Commit => TransactionState::PrepareCommit,
             Outcome::Abort => TransactionState::PrepareAbort,
         };
+        let is_by_server = matches!(change, EpochChange::TimedOut | EpochChange::AbortedByOperator);
+        let earlier = match self.change {
+            EpochChange::Committed => Some((self.last.epoch, Outcome::Commit)),
+            EpochChange::Aborted => Some((self.last.epoch, Outcome::Abort)),
+            _ => self.earlier,
+        };
         TransactionMetadata {
+            earlier: earlier.filter(|_| is_by_server && self.last.id == id),
             producer: ProducerIdentity { id, epoch: ProducerEpoch(epoch.get().saturating_add(1)) },
             next_producer_id: if epoch >= LAST_PRODUCER_EPOCH { fresh } else { ProducerId::NONE },
             last: self.producer,
@@ -254,6 +287,7 @@ impl TransactionMetadata {
         } else {
             ProducerIdentity { id, epoch: ProducerEpoch(epoch.get().saturating_add(1)) }
         };
-        TransactionMetadata { producer, last: self.producer, change, state, updated_at: now, ..self.clone() }
+        let (last, earlier) = (self.producer, None);
+        TransactionMetadata { producer, last, earlier, change, state, updated_at: now, ..self.clone() }
     }
 }

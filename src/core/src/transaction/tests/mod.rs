@@ -369,3 +369,32 @@ fn t13_the_next_and_the_last_producer_id_survive_a_takeover_of_the_coordinator()
     assert_eq!(id.commit(last), Ok(next), "the next transaction stays open");
     assert_eq!(id.commit(next), Ok(ProducerIdentity { epoch: ProducerEpoch(1), ..next }));
 }
+
+/// A new owner of the shard takes the next transaction for open, so it may time out although nobody began it.
+#[test]
+fn a_commit_can_be_repeated_after_the_server_has_aborted_later_transactions() {
+    let mut id = Id::default();
+    let first = id.init(None).unwrap();
+    id.join(first, 0).unwrap();
+    let second = id.commit(first).unwrap();
+    for _ in 0..2 {
+        let next = id.state().current().unwrap();
+        id.join(next, 0).unwrap();
+        id.time_out();
+        let record = TransactionRecord { id: TransactionalId::new("a").unwrap(), metadata: id.state.take() };
+        let (key, value) = record.encode();
+        id.state = TransactionRecord::decode(&key, value.as_deref()).unwrap().metadata;
+        assert_eq!(id.commit(first), Ok(second));
+        assert_eq!(id.abort(first), Err(ErrorCode::InvalidTransactionState));
+        assert_eq!(id.commit(second), Err(ErrorCode::TransactionTimedOut));
+        assert_eq!(id.join(second, 0), Err(ErrorCode::TransactionTimedOut));
+    }
+    // The producer gets to the current epoch by aborting.
+    let third = id.abort(second).unwrap();
+    assert_eq!(id.init(Some(second)), Ok(third));
+    let fourth = id.abort(third).unwrap();
+    id.join(fourth, 0).unwrap();
+    id.time_out();
+    id.init(None).unwrap();
+    assert_eq!(id.commit(first), Err(ErrorCode::ProducerFenced), "another producer has taken over");
+}

@@ -16,6 +16,7 @@ fn committed() -> TransactionMetadata {
         next_producer_id: ProducerId(0x0304),
         last: who(0x0102, i16::MAX - 1),
         change: EpochChange::Committed,
+        earlier: None,
         timeout_ms: 60_000,
         state: TransactionState::PrepareCommit,
         partitions: partitions("t", &[1, 258]),
