@@ -85,3 +85,36 @@ fn every_group_benchmark_prints_json() {
     assert_eq!(groups.lines().count(), 1, "the benchmarks delete their groups: {groups}");
     assert_eq!(dev.cli(&["topic", "list"]).run().ok().text(), "", "the benchmarks delete their topics");
 }
+
+#[test]
+fn the_scale_benchmark_measures_each_size_and_leaves_no_topic() {
+    let dev = Dev::start_with_variables(vec![("THALWEG_CLEANER_BACKOFF", "100ms".to_owned())]);
+    let args = [
+        "bench",
+        "scale",
+        "--topics",
+        "2",
+        "--steps",
+        "2",
+        "--seconds",
+        "0.1",
+        "--data",
+        "1MB",
+        "-o",
+        "json",
+    ];
+    let steps: Value = serde_json::from_str(&dev.cli(&args).run().ok().text()).unwrap();
+    assert_eq!((&steps[0]["topics"], &steps[1]["topics"]), (&2.into(), &20.into()), "{steps}");
+    let beside = [
+        "",
+        "_while_topics_are_created",
+        "_beside_a_reader",
+        "_while_segments_are_deleted",
+        "_beside_compaction",
+    ];
+    for key in beside.map(|beside| format!("produce_p99_us{beside}")) {
+        assert!(steps[1][&key].as_f64().is_some_and(|p99| p99 > 0.0), "{key}: {steps}");
+    }
+    let left = dev.cli(&["topic", "list"]).run().ok().text();
+    assert!(!left.contains("bench-"), "{left}");
+}

@@ -303,6 +303,9 @@ pub struct ScaleBench {
     /// Duration of each measurement of producers, in seconds
     #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 3.0)]
     pub seconds: f64,
+    /// Size of the topic that is read beside the producer. Deletion and compaction use less. 0: skip these three
+    #[arg(long, env = "THALWEG_DATA", value_name = "BYTES", default_value = "5GB", value_parser = size)]
+    pub data: usize,
     /// Keep the topics
     #[arg(long, env = "THALWEG_KEEP", value_parser = FalseyValueParser::new())]
     pub keep: bool,

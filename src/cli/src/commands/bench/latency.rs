@@ -13,6 +13,8 @@ use tokio::sync::mpsc;
 
 /// Default number of requests per second with one request in flight.
 const DEFAULT_RATE: f64 = 1000.0;
+/// The partition that is written to.
+const PARTITION: PartitionId = PartitionId(0);
 /// Maximum of `--in-flight`.
 const MAX_IN_FLIGHT: usize = 4096;
 /// Time limit until a new topic has a leader.
@@ -38,18 +40,7 @@ pub async fn run(client: &Client, args: &LatencyBench) -> Result<Report, CliErro
 
 /// Runs the benchmark on partition 0 of a topic, with one record per batch.
 pub async fn measure(client: &Client, args: &LatencyBench, topic: &str) -> Result<Report, CliError> {
-    let until = args.common.until()?;
-    let value = args.common.value()?;
-    let rate = args.rate.or((args.in_flight == 1).then_some(DEFAULT_RATE));
-    let batch = {
-        let mut builder = BatchBuilder::new(args.compression, value.len() + 1024);
-        builder.append(crate::time::now(), None, Some(&value), &[]);
-        builder.finish(ProducerStamp::NONE)
-    };
-    let partition = PartitionId(0);
-    let fresh = client.fresh().await.map_err(CliError::failed)?;
-    let stream = open(&fresh, topic, partition, args.acks, &batch).await?;
-    let mut load = Load { stream, batch, until, rate, in_flight: args.in_flight };
+    let mut load = Load::open(client, args, topic).await?;
     let admin = client.admin();
     let meter = CpuMeter::start(&admin).await?;
     let run = load.run().await?;
@@ -57,7 +48,7 @@ pub async fn measure(client: &Client, args: &LatencyBench, topic: &str) -> Resul
     // Measure the reader in a second run, because waking up a reader for each record slows down the first
     // measurement.
     let end_to_end = if args.in_flight == 1 {
-        let reader = Reader::start(client, topic, partition).await?;
+        let reader = Reader::start(client, topic, PARTITION).await?;
         let run = load.run().await?;
         reader.finish(&run.sent_at).await?.percentiles()
     } else {
@@ -66,12 +57,21 @@ pub async fn measure(client: &Client, args: &LatencyBench, topic: &str) -> Resul
     Ok(Report {
         case: "latency",
         records: run.acknowledged,
-        bytes: run.acknowledged * value.len() as u64,
+        bytes: run.acknowledged * args.common.record_size as u64,
         usage,
         latency: run.samples.percentiles(),
         end_to_end,
         more: Vec::new(),
     })
+}
+
+/// Like [`measure`], but only the times until the acknowledgements.
+pub async fn acknowledgements(
+    client: &Client,
+    args: &LatencyBench,
+    topic: &str,
+) -> Result<Samples, CliError> {
+    Ok(Load::open(client, args, topic).await?.run().await?.samples)
 }
 
 /// Opens a stream and sends a first batch. Retries, because the leader of a new topic may not be ready yet.
@@ -117,6 +117,20 @@ struct Run {
 }
 
 impl Load {
+    async fn open(client: &Client, args: &LatencyBench, topic: &str) -> Result<Load, CliError> {
+        let until = args.common.until()?;
+        let value = args.common.value()?;
+        let rate = args.rate.or((args.in_flight == 1).then_some(DEFAULT_RATE));
+        let batch = {
+            let mut builder = BatchBuilder::new(args.compression, value.len() + 1024);
+            builder.append(crate::time::now(), None, Some(&value), &[]);
+            builder.finish(ProducerStamp::NONE)
+        };
+        let fresh = client.fresh().await.map_err(CliError::failed)?;
+        let stream = open(&fresh, topic, PARTITION, args.acks, &batch).await?;
+        Ok(Load { stream, batch, until, rate, in_flight: args.in_flight })
+    }
+
     async fn run(&mut self) -> Result<Run, CliError> {
         let start = Instant::now();
         let mut pending: VecDeque<Instant> = VecDeque::with_capacity(self.in_flight);

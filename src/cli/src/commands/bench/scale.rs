@@ -1,26 +1,25 @@
 //! `bench scale`: measures the same operations with 1, 10 and 100 times as many topics. In a system that scales,
 //! they cost the same each time.
 
-use super::args::{Common, LatencyBench, ScaleBench};
+mod beside;
+
+use super::args::ScaleBench;
 use super::report::CpuMeter;
-use super::{BenchTopic, latency};
 use crate::args::{Global, OutputFormat};
 use crate::commands::{connect, refused};
 use crate::error::CliError;
 use crate::output::{print_json, print_line, table};
+use beside::{BesideData, Latencies};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use thalweg_client::{Acks, Admin, Client, NewTopic};
-use thalweg_core::compression::Compression;
+use thalweg_client::{Admin, NewTopic};
 use thalweg_runtime::config::HostPort;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Number of topics that one call creates or deletes.
 const PER_CALL: usize = 250;
-/// Size of the records of the measured producer, in bytes.
-const RECORD_SIZE: usize = 1024;
 
 /// The figures for one number of topics.
 struct Step {
@@ -28,8 +27,7 @@ struct Step {
     /// Topics created per second, for all topics of this step and for the last tenth of them.
     created: (f64, f64),
     deleted: Option<f64>,
-    /// The 99th percentile of a write with acks=all, in microseconds: alone, and while topics are created.
-    produce: (f64, f64),
+    produce: Latencies,
     list: Duration,
     health: Duration,
     metrics: Option<Duration>,
@@ -61,7 +59,7 @@ pub async fn run(global: &Global, args: &ScaleBench) -> Result<(), CliError> {
             None => None,
         };
         let memory = (resident_bytes(&admin).await?.saturating_sub(empty)) as f64 / wanted as f64 / 1024.0;
-        let produce = produce(&client, args, &prefix, wanted).await?;
+        let produce = beside::measure(&client, args, &format!("{prefix}-extra-{wanted}")).await?;
         steps.push(Step { topics: wanted, created, deleted: None, produce, list, health, metrics, memory });
         if global.output == OutputFormat::Text {
             print_line(&format!("{wanted} topics are measured"))?;
@@ -128,50 +126,9 @@ async fn delete(admin: &Admin, args: &ScaleBench, names: &[String]) -> Result<f6
     Ok(names.len() as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Returns the 99th percentile of writes in microseconds: alone, and while topics are created one after the other.
-async fn produce(
-    client: &Client,
-    args: &ScaleBench,
-    prefix: &str,
-    topics: usize,
-) -> Result<(f64, f64), CliError> {
-    let common = Common {
-        topic: None,
-        partitions: 1,
-        replication_factor: args.replication_factor,
-        configs: Vec::new(),
-        record_size: RECORD_SIZE,
-        seconds: Some(args.seconds),
-        records: None,
-    };
-    let topic = BenchTopic::open(client, &common).await?;
-    let load =
-        LatencyBench { common, acks: Acks::All, compression: Compression::None, rate: None, in_flight: 1 };
-    let p99 = |report: super::report::Report| report.latency.map_or(0.0, |latency| latency.p99);
-    let alone = p99(latency::measure(client, &load, &topic.name).await?);
-    let admin = client.admin();
-    let mut extra = Vec::new();
-    let create = async {
-        loop {
-            // The last call is cut off, so its topic may exist or not.
-            let name = format!("{prefix}-extra-{topics}-{}", extra.len());
-            extra.push(name.clone());
-            let topic = NewTopic::new(&name).partitions(1).replication_factor(args.replication_factor);
-            if let Err(error) = admin.create_topic(topic).await {
-                return refused(error, Some(&name));
-            }
-        }
-    };
-    let during = tokio::select! {
-        report = latency::measure(client, &load, &topic.name) => p99(report?),
-        error = create => return Err(error),
-    };
-    if let Some(last) = extra.pop() {
-        let _ = admin.delete_topic(&last).await;
-    }
-    delete(&admin, args, &extra).await?;
-    topic.close().await?;
-    Ok((alone, during))
+async fn create_one(admin: &Admin, args: &ScaleBench, name: &str) -> Result<(), CliError> {
+    let topic = NewTopic::new(name).partitions(1).replication_factor(args.replication_factor);
+    admin.create_topic(topic).await.map(drop).map_err(|error| refused(error, Some(name)))
 }
 
 async fn resident_bytes(admin: &Admin) -> Result<u64, CliError> {
@@ -195,13 +152,19 @@ async fn scrape(endpoint: &HostPort) -> Result<Duration, CliError> {
 
 impl Step {
     fn json(&self) -> Value {
+        let data = self.produce.beside_data.as_ref();
         json!({
             "topics": self.topics,
             "created_per_second": self.created.0,
             "created_per_second_at_the_end": self.created.1,
             "deleted_per_second": self.deleted,
-            "produce_p99_us": self.produce.0,
-            "produce_p99_us_while_topics_are_created": self.produce.1,
+            "produce_p99_us": self.produce.alone,
+            "produce_p99_us_while_topics_are_created": self.produce.beside_creation,
+            "created_per_second_one_by_one": self.produce.created,
+            "produce_p99_us_beside_a_reader": data.map(|data| data.reader),
+            "reader_mb_per_second": data.map(|data| data.read / 1e6),
+            "produce_p99_us_while_segments_are_deleted": data.map(|data| data.deletion),
+            "produce_p99_us_beside_compaction": data.map(|data| data.compaction),
             "list_ms": self.list.as_secs_f64() * 1e3,
             "health_ms": self.health.as_secs_f64() * 1e3,
             "metrics_ms": self.metrics.map(|took| took.as_secs_f64() * 1e3),
@@ -217,13 +180,23 @@ fn rows(steps: &[Step]) -> Vec<Vec<String>> {
         std::iter::once(name.to_owned()).chain(figures).collect::<Vec<_>>()
     };
     let millis = |took: Duration| format!("{:.1}", took.as_secs_f64() * 1e3);
+    let beside = |name: &str, figure: fn(&BesideData) -> f64| {
+        row(name, &|step| {
+            step.produce.beside_data.as_ref().map_or("-".to_owned(), |data| format!("{:.2}", figure(data)))
+        })
+    };
     vec![
         row("topics", &|step| step.topics.to_string()),
         row("created per second", &|step| format!("{:.0}", step.created.0)),
         row("  the last tenth", &|step| format!("{:.0}", step.created.1)),
         row("deleted per second", &|step| step.deleted.map_or("-".to_owned(), |rate| format!("{rate:.0}"))),
-        row("produce p99, ms", &|step| format!("{:.2}", step.produce.0 / 1e3)),
-        row("  while topics are created", &|step| format!("{:.2}", step.produce.1 / 1e3)),
+        row("produce p99, ms", &|step| format!("{:.2}", step.produce.alone / 1e3)),
+        row("  while topics are created", &|step| format!("{:.2}", step.produce.beside_creation / 1e3)),
+        row("    one by one, per second", &|step| format!("{:.0}", step.produce.created)),
+        beside("  beside a reader", |data| data.reader / 1e3),
+        beside("    which reads GB/s", |data| data.read / 1e9),
+        beside("  while segments are deleted", |data| data.deletion / 1e3),
+        beside("  beside compaction", |data| data.compaction / 1e3),
         row("topic list, ms", &|step| millis(step.list)),
         row("cluster health, ms", &|step| millis(step.health)),
         row("metrics, ms", &|step| step.metrics.map_or("-".to_owned(), millis)),

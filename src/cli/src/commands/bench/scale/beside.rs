@@ -1,0 +1,214 @@
+//! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the deletion of
+//! segments, and compaction.
+
+use super::super::args::{Common, FetchBench, LatencyBench, ScaleBench};
+use super::super::{BenchTopic, fetch, latency};
+use super::{create_one, delete};
+use crate::args::IsolationArg;
+use crate::error::CliError;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use thalweg_client::{Acks, Client, ProducerConfig, ProducerRecord, ReaderConfig, Start};
+use thalweg_core::compression::Compression;
+use thalweg_core::{Offset, PartitionId};
+
+/// Size of all records, in bytes.
+const RECORD_SIZE: usize = 1024;
+/// The only partition of each topic.
+const PARTITION: PartitionId = PartitionId(0);
+/// How long to wait for the first compacted segment.
+const COMPACTS_WITHIN: Duration = Duration::from_secs(300);
+/// Time between two looks at the compacted topic.
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+
+/// The 99th percentiles of a write with acks=all, in microseconds.
+pub(super) struct Latencies {
+    pub(super) alone: f64,
+    pub(super) beside_creation: f64,
+    /// Topics per second that one caller created one by one meanwhile.
+    pub(super) created: f64,
+    /// `None` with `--data 0`.
+    pub(super) beside_data: Option<BesideData>,
+}
+
+/// The 99th percentiles beside work on stored data, in microseconds.
+pub(super) struct BesideData {
+    pub(super) reader: f64,
+    /// Bytes per second that the reader got meanwhile.
+    pub(super) read: f64,
+    pub(super) deletion: f64,
+    pub(super) compaction: f64,
+}
+
+/// A producer that sends 1,000 records a second, one at a time.
+struct Probe<'a> {
+    client: &'a Client,
+    args: &'a ScaleBench,
+    topic: BenchTopic,
+}
+
+/// Runs all measurements. The names of the topics that are created meanwhile begin with `prefix`.
+pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) -> Result<Latencies, CliError> {
+    let probe = Probe { client, args, topic: BenchTopic::open(client, &common(args, &[])).await? };
+    let alone = probe.p99().await?;
+    let (beside_creation, created) = probe.beside_creation(prefix).await?;
+    let mut beside_data = None;
+    if args.data > 0 {
+        let (reader, read) = probe.beside_reader().await?;
+        let (deletion, compaction) = (probe.beside_deletion().await?, probe.beside_compaction().await?);
+        beside_data = Some(BesideData { reader, read, deletion, compaction });
+    }
+    probe.topic.close().await?;
+    Ok(Latencies { alone, beside_creation, created, beside_data })
+}
+
+impl Probe<'_> {
+    async fn p99(&self) -> Result<f64, CliError> {
+        let common = common(self.args, &[]);
+        let load = LatencyBench {
+            common,
+            acks: Acks::All,
+            compression: Compression::None,
+            rate: None,
+            in_flight: 1,
+        };
+        let samples = latency::acknowledgements(self.client, &load, &self.topic.name).await?;
+        Ok(samples.percentiles().map_or(0.0, |latency| latency.p99))
+    }
+
+    /// Also returns the topics per second.
+    async fn beside_creation(&self, prefix: &str) -> Result<(f64, f64), CliError> {
+        let (admin, begun, mut names) = (self.client.admin(), Instant::now(), Vec::new());
+        let is_measured = AtomicBool::new(false);
+        let probe = async {
+            let p99 = self.p99().await;
+            is_measured.store(true, Ordering::Relaxed);
+            p99
+        };
+        let create = async {
+            while !is_measured.load(Ordering::Relaxed) {
+                let name = format!("{prefix}-{}", names.len());
+                create_one(&admin, self.args, &name).await?;
+                names.push(name);
+            }
+            Ok(())
+        };
+        let (p99, ()) = tokio::try_join!(probe, create)?;
+        let took = begun.elapsed();
+        delete(&admin, self.args, &names).await?;
+        Ok((p99, names.len() as f64 / took.as_secs_f64()))
+    }
+
+    /// Also returns the bytes per second of the reader.
+    async fn beside_reader(&self) -> Result<(f64, f64), CliError> {
+        let (topic, records) = self.filled(&[], self.args.data).await?;
+        let args = FetchBench {
+            common: common(self.args, &[]),
+            acks: Acks::All,
+            rate: None,
+            compression: Compression::None,
+            decode: false,
+            skip_crc: false,
+            isolation: IsolationArg::ReadUncommitted,
+        };
+        let client = self.client.clone();
+        // The reader has its own thread and connections, like another program. So it does not delay the probe's tasks.
+        let reader = tokio::task::spawn_blocking(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let report = runtime.map_err(CliError::failed)?.block_on(async {
+                let client = client.fresh().await.map_err(CliError::failed)?;
+                fetch::read(&client, &args, &topic, records).await
+            })?;
+            Ok::<_, CliError>((topic, report.bytes as f64 / report.usage.seconds))
+        });
+        let p99 = self.p99().await?;
+        let (topic, read) = reader
+            .await
+            .map_err(|error| CliError::failed(format_args!("the reader panicked: {error}")))??;
+        topic.close().await?;
+        Ok((p99, read))
+    }
+
+    /// Retention runs only every few minutes, so this deletes the records by a call. Both delete segments in the same way.
+    async fn beside_deletion(&self) -> Result<f64, CliError> {
+        let (topic, _) = self.filled(&["segment.bytes=1048576"], self.args.data / 8 * 3).await?;
+        let admin = self.client.admin();
+        let (p99, deleted) =
+            tokio::join!(self.p99(), admin.delete_records(&topic.name, PARTITION, Offset::NONE));
+        deleted.map_err(CliError::failed)?;
+        topic.close().await?;
+        p99
+    }
+
+    /// Begins when the first of many segments is compacted.
+    async fn beside_compaction(&self) -> Result<f64, CliError> {
+        let bytes = self.args.data / 2;
+        let segments = format!("segment.bytes={}", (bytes / 32).clamp(1 << 20, 1 << 30));
+        // At least one segment must be closed.
+        let (topic, _) = self.filled(&[&segments], bytes.max(2 << 20)).await?;
+        let compact = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
+        self.client
+            .admin()
+            .alter_configs(&topic.name, compact, Vec::new())
+            .await
+            .map_err(CliError::failed)?;
+        let begun = Instant::now();
+        while self.first_offset(&topic.name).await? == Some(Offset::ZERO) {
+            if begun.elapsed() > COMPACTS_WITHIN {
+                return Err(CliError::failed(format_args!("the brokers do not compact {}", topic.name)));
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+        let p99 = self.p99().await?;
+        topic.close().await?;
+        Ok(p99)
+    }
+
+    /// The offset of the first record that a topic still has.
+    async fn first_offset(&self, topic: &str) -> Result<Option<Offset>, CliError> {
+        let mut reader = self.client.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
+        reader.assign(topic, PARTITION, Start::Earliest).await.map_err(CliError::failed)?;
+        let (chunk, mut scratch) = (reader.next().await.map_err(CliError::failed)?, Vec::new());
+        let mut records = chunk.records(&mut scratch);
+        let first = records.next_record().transpose().map_err(CliError::failed)?;
+        Ok(first.map(|record| record.offset))
+    }
+
+    /// A new topic with about this many bytes, which are on disk. Each key has two records. Also returns their number.
+    async fn filled(&self, configs: &[&str], bytes: usize) -> Result<(BenchTopic, u64), CliError> {
+        let common = common(self.args, configs);
+        let (topic, value) = (BenchTopic::open(self.client, &common).await?, common.value()?);
+        let producer = self.client.producer(ProducerConfig::default()).await.map_err(CliError::failed)?;
+        let records = bytes.div_ceil(RECORD_SIZE).max(1) as u64;
+        for number in 0..records {
+            let key = (number / 2).to_be_bytes();
+            let record = ProducerRecord::new(&topic.name).key(&key).value(&value);
+            drop(producer.send(record).await.map_err(CliError::failed)?);
+        }
+        producer.flush().await.map_err(CliError::failed)?;
+        if let Some(error) = producer.first_failure() {
+            return Err(CliError::failed(error));
+        }
+        producer.close().await.map_err(CliError::failed)?;
+        Ok((topic, records))
+    }
+}
+
+/// The arguments for a new topic with these settings.
+fn common(args: &ScaleBench, configs: &[&str]) -> Common {
+    Common {
+        topic: None,
+        partitions: 1,
+        replication_factor: args.replication_factor,
+        // Otherwise the files of one measurement would be removed during a later one.
+        configs: ["file.delete.delay.ms=0"]
+            .iter()
+            .chain(configs)
+            .map(|config| (*config).to_owned())
+            .collect(),
+        record_size: RECORD_SIZE,
+        seconds: Some(args.seconds),
+        records: None,
+    }
+}
