@@ -134,6 +134,14 @@ groups:
           summary: "A transaction in {{ $labels.topic }} has been open without a record for {{ $value | humanizeDuration }}"
           description: Consumers with read_committed get no new records of its partition.
           runbook: docs/runbooks/hanging-transactions.md
+      - alert: ThalwegTransactionsTimeOut
+        expr: sum(increase(thalweg_transactions_timed_out_total[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Transactions exceed their timeout again and again
+          description: They are aborted. Until then, consumers with read_committed get no new records of their partitions.
+          runbook: docs/runbooks/transaction-timeouts.md
       - alert: ThalwegControllerDiskNearlyFull
         expr: thalweg_controller_disk_available_bytes < 1e9
         for: 5m

@@ -126,6 +126,20 @@ tests:
               summary: "A transaction in events has been open without a record for 30m 0s"
               description: Consumers with read_committed get no new records of its partition.
               runbook: docs/runbooks/hanging-transactions.md
+  - name: one transaction times out, and later many
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_transactions_timed_out_total{node="1"}', values: '0x5 1x30 2+1x30'}
+    alert_rule_test:
+      - {eval_time: 22m, alertname: ThalwegTransactionsTimeOut}
+      - eval_time: 60m
+        alertname: ThalwegTransactionsTimeOut
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Transactions exceed their timeout again and again
+              description: They are aborted. Until then, consumers with read_committed get no new records of their partitions.
+              runbook: docs/runbooks/transaction-timeouts.md
   - name: an unclean election, and a controller that comes back to its count
     interval: 1m
     input_series:
