@@ -69,6 +69,9 @@ fn a_server_with_few_files_writes_to_more_partitions_and_stops_cleanly() {
     let records: String = (0..900).map(|n| format!("{{\"value\":\"x\",\"partition\":{n}}}\n")).collect();
     let write = ["produce", "t", "--input", "json", "--keep-partitions", "--bootstrap", bootstrap];
     Cli::new(&write).input(records).run().ok();
+    let read =
+        Cli::new(&["consume", "t", "--from-beginning", "--until-end", "--bootstrap", bootstrap]).run().ok();
+    assert_eq!(read.text().lines().count(), 900, "a new client can connect and read");
     dev.signal(Signal::TERM);
     let status = dev.wait();
     let said = dev.stderr_text();

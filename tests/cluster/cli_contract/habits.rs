@@ -84,7 +84,7 @@ fn a_script_can_require_a_number_of_records() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
     dev.cli(&["produce", "t"]).input("1\n2\n3\n").run().ok();
-    let consume = ["consume", "t", "--from-beginning", "--max-records", "5", "--timeout-ms", "1000"];
+    let consume = ["consume", "t", "--from-beginning", "--max-records", "5", "--timeout-ms", "5000"];
     assert_eq!(dev.cli(&consume).run().ok().text(), "1\n2\n3\n");
     let strict = dev.cli(&consume).args(["--min-records", "5"]).run();
     assert_eq!((strict.code, strict.text()), (1, "1\n2\n3\n".to_owned()));

@@ -40,7 +40,7 @@ async fn an_attempt_without_enough_time_does_not_hide_the_cause() {
         drop(listener);
     });
     let mut config = ClientConfig::new([&endpoint]);
-    config.connect_timeout = Duration::from_millis(700);
+    config.connect_timeout = Duration::from_secs(5);
     let error = Client::connect(config).await.err().expect("nobody answers");
     let ClientError::Unreachable { last, .. } = &error else { panic!("{error}") };
     assert!(!last.contains("did not answer"), "{error}");

@@ -151,6 +151,13 @@ fn write_caching_syncs_only_by_flush_messages_flush_ms_and_checkpoints() {
     manager.housekeeping(NOW.saturating_add_millis(120_000));
     assert_eq!(manager.run_committers(), 1);
     assert_eq!(log.flushed_offset(), log.log_end_offset());
+    // Compaction needs stable segments, so it does not wait for a checkpoint.
+    log.update_config(LogConfig { write_caching: true, cleanup_compact: true, ..small() });
+    let segments = log.segment_count();
+    while log.segment_count() == segments {
+        append(1);
+    }
+    assert_eq!((manager.run_committers(), log.flushed_offset()), (1, log.log_end_offset()));
 }
 
 #[test]
