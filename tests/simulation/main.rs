@@ -10,7 +10,7 @@
 //! To repeat a run, set its seed: `THALWEG_SIM_SEED=7 cargo test -p thalweg-tests --test simulation one_run
 //! -- --nocapture`. `THALWEG_SIM_SHOW=info` (or debug, trace) also prints the log of the services.
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
-//! the tests of planted bugs.
+//! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every second.
 
 mod checker;
 mod child;
@@ -82,7 +82,8 @@ fn one_run() {
 fn plan_of_set(seed: u64) -> Plan {
     let named = env::var("THALWEG_SIM_FAULTS").ok();
     let named = named.map(|names| FaultKind::list(&names).expect("names from kinds.rs, or none"));
-    Plan::of_set(seed, named.unwrap_or_else(FaultKind::survived))
+    let plan = Plan::of_set(seed, named.unwrap_or_else(FaultKind::survived));
+    Plan { transactions: plan.transactions || env::var_os("THALWEG_SIM_TRANSACTIONS").is_some(), ..plan }
 }
 
 /// The same seed must give the same run, including every network segment and log line.
