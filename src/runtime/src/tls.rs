@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use thalweg_tls::Tls;
@@ -70,7 +70,12 @@ pub struct CertificateSource(pub Tls);
 /// The principal that a client's certificate proves, such as `cert:billing`. Each request of its connection has it as an
 /// extension.
 #[derive(Clone, Debug)]
-pub struct PeerName(pub Arc<str>);
+pub struct PeerName {
+    /// The principal.
+    pub principal: Arc<str>,
+    /// When the certificate expires, since 1970. The server then ends the connection.
+    pub not_after: Option<Duration>,
+}
 
 /// An accepted connection after the TLS handshake.
 pub(crate) struct Opened {
@@ -150,7 +155,9 @@ impl PortTls {
         match accepted {
             Ok(accepted) => {
                 let is_refused = only_servers && !accepted.is_server;
-                let peer = accepted.principal.map(|principal| PeerName(principal.into()));
+                // Connections between servers outlive their certificates, so that replication is not interrupted.
+                let not_after = accepted.not_after.filter(|_| self.kind == PortKind::Public);
+                let peer = accepted.principal.map(|name| PeerName { principal: name.into(), not_after });
                 let refusal = is_refused.then_some(NOT_A_SERVER);
                 Ok(Opened { io: Box::new(accepted.stream), refusal, peer })
             }

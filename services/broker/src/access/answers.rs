@@ -1,6 +1,7 @@
 //! Removes from answers what the caller may not see.
 
 use super::Access;
+use super::requests;
 use thalweg_core::access::Operation::{Describe, Read};
 use thalweg_core::access::Resource;
 use thalweg_core::{ErrorCode, TopicName};
@@ -10,7 +11,7 @@ use thalweg_proto::{ApiError, v1};
 pub trait FilteredAnswer {
     /// Removes what the caller may not see.
     ///
-    /// Errors: `ACCESS_CHANGED` if the answer cannot be shortened.
+    /// Errors: `ACCESS_CHANGED` or `PERMISSION_DENIED` if the answer cannot be shortened.
     fn filter(&mut self, _: &Access) -> Result<(), ApiError> {
         Ok(())
     }
@@ -27,7 +28,7 @@ complete! {
     ListReassignmentsResponse, DrainBrokerResponse, UnregisterBrokerResponse, UnregisterCoordinatorResponse,
     AddVoterResponse, RemoveVoterResponse, ListSetAsideResponse, RestoreSetAsideResponse, DeleteSetAsideResponse,
     DescribeFeaturesResponse, UpgradeFeaturesResponse, DescribeBrokerResponse, ProduceResponse,
-    InitProducerResponse, FetchResponse, ListOffsetsResponse, JoinResponse, HeartbeatResponse, LeaveResponse,
+    InitProducerResponse, ListOffsetsResponse, JoinResponse, HeartbeatResponse, LeaveResponse,
     DeleteGroupsResponse, AddOffsetsResponse, EndTransactionResponse, AbortTransactionResponse,
     DescribeProducersResponse, CreateTokenResponse, ListTokensResponse, DeleteTokenResponse, AddAccessRulesResponse,
     RemoveAccessRulesResponse, ListAccessRulesResponse, AlterRolesResponse, ListRolesResponse, CheckAccessResponse,
@@ -153,6 +154,13 @@ impl FilteredAnswer for v1::DescribeTransactionsResponse {
             retain_topics(access, &mut transaction.partitions);
         }
         Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::FetchResponse {
+    /// The caller may have lost a right or its credential while the call waited for records.
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        requests::topics(access, Read, self.partitions.iter().map(|data| &data.topic))
     }
 }
 

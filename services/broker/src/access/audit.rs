@@ -2,6 +2,7 @@
 //! `thalweg_audit`.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -11,59 +12,93 @@ use tokio::time::Instant;
 
 /// Equal events within this time are one line.
 const REPEAT_TIME: Duration = Duration::from_secs(60);
-/// How many different events are remembered. Further ones are only counted.
+/// How many different refusals are remembered, and how many other events. Further ones are only counted.
 const MAX_KINDS: usize = 4_096;
+/// The shortest time between two searches for old events in a full table.
+const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Writes the audit log.
 #[derive(Debug, Default)]
-pub struct Audit(Mutex<Recent>);
+pub struct Audit {
+    refusals: Events,
+    /// What was allowed is counted separately, so that a busy broker still logs refusals.
+    uses: Events,
+}
+
+/// Who makes a call, from where, and to which method.
+#[derive(Debug, Clone, Copy, Hash)]
+pub struct Origin<'a> {
+    /// The caller, if the broker knows it.
+    pub principal: Option<&'a Principal>,
+    /// The caller's address.
+    pub address: Option<IpAddr>,
+    /// The path of the method.
+    pub path: &'a str,
+}
+
+/// Counts equal events. It keeps only their hashes, so its memory does not depend on what callers send.
+#[derive(Debug, Default)]
+struct Events {
+    hasher: RandomState,
+    recent: Mutex<Recent>,
+}
 
 #[derive(Debug, Default)]
 struct Recent {
-    refusals: HashMap<String, Refusals>,
-    /// Refusals that were neither logged nor remembered.
+    kinds: HashMap<u64, Logged>,
+    /// Events that were neither logged nor remembered.
     dropped: u64,
+    swept_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Refusals {
+struct Logged {
     logged_at: Instant,
     /// How many followed the line in the log.
     repeated: u64,
 }
 
-/// What to log about a refusal.
+/// What to log about an event.
 #[derive(Debug, PartialEq, Eq)]
 struct Repeats {
-    /// Equal refusals since the last line about them.
+    /// Equal events since the last line about them.
     repeated: u64,
-    /// Other refusals that no line tells about.
+    /// Other events that no line tells about.
     dropped: u64,
 }
 
 impl Audit {
-    /// Logs that a caller has no right to do something.
-    pub fn denied(
+    /// Logs that a call has used a right for the first time. `rule` names the rule that allows it.
+    pub fn allowed(
         &self,
-        principal: Option<&Principal>,
-        address: Option<IpAddr>,
+        origin: Origin<'_>,
         operation: Operation,
         resource: Resource<'_>,
+        rule: impl FnOnce() -> String,
     ) {
-        let (principal, address) = (name(principal), text(address));
-        let key = format!("{principal}\n{address}\n{operation}\n{resource}");
-        if let Some(Repeats { repeated, dropped }) = self.count(key, Instant::now()) {
-            tracing::info!(
-                target: "thalweg_audit",
-                principal, address, %operation, %resource, repeated, dropped, "denied"
-            );
+        if let Some(repeats) = self.uses.count((origin, operation, resource), Instant::now()) {
+            decided("allowed", origin, (operation, resource), &rule(), &repeats);
+        }
+    }
+
+    /// Logs that a caller has no right to do something. `rule` names the rule that denies it.
+    pub fn denied(
+        &self,
+        origin: Origin<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+        rule: impl FnOnce() -> String,
+    ) {
+        if let Some(repeats) = self.refusals.count((origin, operation, resource), Instant::now()) {
+            decided("denied", origin, (operation, resource), &rule(), &repeats);
         }
     }
 
     /// Logs that a credential is not valid.
     pub fn refused_credential(&self, address: Option<IpAddr>, why: &ApiError) {
-        let address = text(address);
-        if let Some(Repeats { repeated, dropped }) = self.count(format!("{address}\n{why}"), Instant::now()) {
+        let key = (address, &why.message);
+        if let Some(Repeats { repeated, dropped }) = self.refusals.count(key, Instant::now()) {
+            let address = text(address);
             tracing::info!(
                 target: "thalweg_audit",
                 address, why = why.message, repeated, dropped, "credential refused"
@@ -79,8 +114,8 @@ impl Audit {
             tracing::info!(target: "thalweg_audit", principal, address, "logged in");
             return;
         };
-        let key = format!("{principal}\n{address}\nlogin");
-        if let Some(Repeats { repeated, dropped }) = self.count(key, Instant::now()) {
+        let key = (principal, &address, "login");
+        if let Some(Repeats { repeated, dropped }) = self.refusals.count(key, Instant::now()) {
             let why = error.code.as_str();
             tracing::info!(target: "thalweg_audit", principal, address, why, repeated, dropped, "login refused");
         }
@@ -100,18 +135,20 @@ impl Audit {
     }
 
     /// Logs that a caller has opened a stream.
-    pub fn opened(&self, principal: Option<&Principal>, address: Option<IpAddr>, path: &str) {
-        let (principal, address) = (name(principal), text(address));
-        let key = format!("{principal}\n{address}\n{path}");
-        if let Some(Repeats { repeated, dropped }) = self.count(key, Instant::now()) {
-            tracing::info!(target: "thalweg_audit", principal, address, path, repeated, dropped, "stream opened");
+    pub fn opened(&self, origin: Origin<'_>, rule: &str) {
+        if let Some(Repeats { repeated, dropped }) = self.uses.count(origin, Instant::now()) {
+            let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+            tracing::info!(target: "thalweg_audit", principal, address, path, rule, repeated, dropped, "stream opened");
         }
     }
+}
 
+impl Events {
     /// Counts an event. `None` if an equal one was logged a short time ago.
-    fn count(&self, key: String, now: Instant) -> Option<Repeats> {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = recent.refusals.get_mut(&key) {
+    fn count(&self, event: impl Hash, now: Instant) -> Option<Repeats> {
+        let key = self.hasher.hash_one(event);
+        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = recent.kinds.get_mut(&key) {
             if now.duration_since(known.logged_at) < REPEAT_TIME {
                 known.repeated += 1;
                 return None;
@@ -120,16 +157,33 @@ impl Audit {
             known.logged_at = now;
             return Some(Repeats { repeated, dropped: std::mem::take(&mut recent.dropped) });
         }
-        if recent.refusals.len() >= MAX_KINDS {
-            recent.refusals.retain(|_, known| now.duration_since(known.logged_at) < REPEAT_TIME);
-            if recent.refusals.len() >= MAX_KINDS {
-                recent.dropped += 1;
-                return None;
-            }
+        let may_sweep = recent.swept_at.is_none_or(|at| now.duration_since(at) >= SWEEP_PAUSE);
+        if recent.kinds.len() >= MAX_KINDS && may_sweep {
+            recent.swept_at = Some(now);
+            recent.kinds.retain(|_, known| now.duration_since(known.logged_at) < REPEAT_TIME);
         }
-        recent.refusals.insert(key, Refusals { logged_at: now, repeated: 0 });
+        if recent.kinds.len() >= MAX_KINDS {
+            recent.dropped += 1;
+            return None;
+        }
+        recent.kinds.insert(key, Logged { logged_at: now, repeated: 0 });
         Some(Repeats { repeated: 0, dropped: std::mem::take(&mut recent.dropped) })
     }
+}
+
+/// Writes the line about a right that was allowed or denied.
+fn decided(
+    decision: &str,
+    origin: Origin<'_>,
+    (operation, resource): (Operation, Resource<'_>),
+    rule: &str,
+    &Repeats { repeated, dropped }: &Repeats,
+) {
+    let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
+    tracing::info!(
+        target: "thalweg_audit",
+        principal, address, path, %operation, %resource, rule, repeated, dropped, "{decision}"
+    );
 }
 
 fn name(principal: Option<&Principal>) -> &str {
@@ -146,8 +200,8 @@ mod tests {
 
     #[test]
     fn equal_refusals_are_one_line_a_minute() {
-        let (audit, now) = (Audit::default(), Instant::now());
-        let count = |key: &str, seconds| audit.count(key.to_owned(), now + Duration::from_secs(seconds));
+        let (audit, now) = (Events::default(), Instant::now());
+        let count = |key: &str, seconds| audit.count(key, now + Duration::from_secs(seconds));
         assert_eq!(count("a", 0), Some(Repeats { repeated: 0, dropped: 0 }));
         assert_eq!(count("a", 1), None);
         assert_eq!(count("a", 59), None);
@@ -158,14 +212,14 @@ mod tests {
 
     #[test]
     fn many_different_refusals_take_a_bounded_amount_of_memory() {
-        let (audit, now) = (Audit::default(), Instant::now());
+        let (audit, now) = (Events::default(), Instant::now());
         for n in 0..MAX_KINDS {
-            assert!(audit.count(n.to_string(), now).is_some());
+            assert!(audit.count(n, now).is_some());
         }
-        assert_eq!(audit.count("one more".to_owned(), now), None);
-        assert_eq!(audit.0.lock().unwrap().refusals.len(), MAX_KINDS);
+        assert_eq!(audit.count("one more", now), None);
+        assert_eq!(audit.recent.lock().unwrap().kinds.len(), MAX_KINDS);
         let later = now + REPEAT_TIME;
-        assert_eq!(audit.count("later".to_owned(), later), Some(Repeats { repeated: 0, dropped: 1 }));
-        assert_eq!(audit.0.lock().unwrap().refusals.len(), 1);
+        assert_eq!(audit.count("later", later), Some(Repeats { repeated: 0, dropped: 1 }));
+        assert_eq!(audit.recent.lock().unwrap().kinds.len(), 1);
     }
 }

@@ -5,7 +5,7 @@ use super::config::{AccessConfig, AccessMode, SecretHash};
 use super::pace::Paces;
 use super::rights::{Access, Limited};
 use http::header::AUTHORIZATION;
-use http::{Extensions, HeaderMap};
+use http::{Extensions, HeaderMap, Uri};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,13 @@ pub struct Credential {
     pub token: Option<Arc<Token>>,
     /// When the credential ends.
     pub expires: Option<Timestamp>,
+}
+
+impl Credential {
+    /// Whether the credential has ended by the clock of the cluster.
+    pub fn has_expired(&self, control: &AccessControl) -> bool {
+        self.expires.is_some_and(|expires| expires <= control.now())
+    }
 }
 
 /// The access control of one broker.
@@ -139,9 +146,10 @@ impl AccessControl {
 
     /// Finds out who makes a call.
     ///
-    /// Errors: `UNAUTHENTICATED`.
+    /// Errors: `UNAUTHENTICATED`; `ACCESS_CHANGED` if another attempt may succeed.
     pub async fn authenticate(
         self: &Arc<Self>,
+        uri: &Uri,
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<Access, ApiError> {
@@ -165,7 +173,7 @@ impl AccessControl {
                 None
             }
         };
-        Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address))))
+        Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, uri.clone()))))
     }
 
     /// What the caller shows. A certificate counts only without a token.
@@ -177,12 +185,7 @@ impl AccessControl {
         let refused = |why: &str| ApiError::new(ErrorCode::Unauthenticated, why);
         let mut values = headers.get_all(AUTHORIZATION).iter();
         let Some(value) = values.next() else {
-            let certificate = extensions.get::<PeerName>().map(|name| name.0.parse::<Principal>());
-            return match certificate {
-                Some(Ok(principal)) => Ok(Some(Credential { principal, token: None, expires: None })),
-                // The certificate has no name that can be a principal.
-                Some(Err(_)) | None => Ok(None),
-            };
+            return extensions.get::<PeerName>().map_or(Ok(None), |peer| self.certificate(peer));
         };
         if values.next().is_some() {
             return Err(refused("the call has more than one authorization header"));
@@ -204,8 +207,11 @@ impl AccessControl {
             })?;
             let principal =
                 Principal::oidc(&identity.subject).map_err(|error| refused(&error.to_string()))?;
-            let millis = i64::try_from(identity.expires_at.saturating_mul(1_000)).unwrap_or(i64::MAX);
-            return Ok(Some(Credential { principal, token: None, expires: Some(Timestamp(millis)) }));
+            let credential = Credential { principal, token: None, expires: Some(at(identity.expires_at)) };
+            if credential.has_expired(self) {
+                return Err(refused("the token is not valid: it has expired"));
+            }
+            return Ok(Some(credential));
         }
         let token = self
             .valid_token(presented, hash)
@@ -213,6 +219,19 @@ impl AccessControl {
             .ok_or_else(|| refused("the token is not valid: it is unknown, revoked or expired"))?;
         let (principal, expires) = (token.principal.clone(), token.expires);
         Ok(Some(Credential { principal, token: Some(token), expires }))
+    }
+
+    /// The credential of a client's certificate; `None` if its name cannot be a principal.
+    fn certificate(&self, peer: &PeerName) -> Result<Option<Credential>, ApiError> {
+        let Ok(principal) = peer.principal.parse::<Principal>() else { return Ok(None) };
+        let expires = peer.not_after.map(|not_after| at(not_after.as_secs()));
+        let credential = Credential { principal, token: None, expires };
+        if credential.has_expired(self) {
+            // The server closes the connection, and the client may show a new certificate on its next one.
+            let message = "the client's certificate has expired; connect again with a new one";
+            return Err(ApiError::new(ErrorCode::AccessChanged, message));
+        }
+        Ok(Some(credential))
     }
 
     /// The token of this cluster that a caller presents, if it is valid. A wrong secret takes as long as an unknown token, so
@@ -238,4 +257,9 @@ impl AccessControl {
         };
         timeout(NEW_TOKEN_WAIT, found).await.ok().flatten()
     }
+}
+
+/// The time that is this many seconds after the start of 1970.
+fn at(seconds: u64) -> Timestamp {
+    Timestamp(i64::try_from(seconds.saturating_mul(1_000)).unwrap_or(i64::MAX))
 }

@@ -7,7 +7,7 @@ use futures_util::{Stream, StreamExt, stream};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{MAX_RESOURCE_NAME_LEN, Operation, Resource};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::{ApiError, v1};
 use tokio::sync::mpsc;
@@ -53,7 +53,13 @@ pub struct AllowedAssignments<S> {
 
 impl<S> AllowedAssignments<S> {
     /// Removes the partitions that the caller may not read. Returns whether any are left.
+    ///
+    /// Errors: `INVALID_REQUEST` (a name is too long), `THROTTLED`.
     fn check(&self, assign: &mut v1::FetchStreamAssign) -> Result<bool, ApiError> {
+        // The error of a partition contains the name of its topic, so such a name must end the stream.
+        for wanted in assign.partitions.iter().filter(|wanted| wanted.topic.len() > MAX_RESOURCE_NAME_LEN) {
+            self.access.check(Operation::Read, Resource::topic(&wanted.topic))?;
+        }
         let mut all_told = true;
         assign.partitions.retain(|wanted| {
             let Err(error) = self.access.check(Operation::Read, Resource::topic(&wanted.topic)) else {

@@ -60,10 +60,11 @@ where
         };
         let (control, mut inner) = (Arc::clone(control), self.inner.clone());
         Either::Right(Box::pin(async move {
-            let access = match control.authenticate(request.headers(), request.extensions()).await {
-                Ok(access) => access,
-                Err(error) => return Ok(error.to_status().into_http()),
-            };
+            let access =
+                match control.authenticate(request.uri(), request.headers(), request.extensions()).await {
+                    Ok(access) => access,
+                    Err(error) => return Ok(error.to_status().into_http()),
+                };
             let throttle = access.principal().map(|principal| Throttle::new(&control, principal));
             let method = Method::of(request.uri().path());
             if let Some(throttle) = &throttle
@@ -72,7 +73,7 @@ where
                 return Ok(error.to_status().into_http());
             }
             if method.is_stream() {
-                access.note_stream(request.uri().path());
+                access.note_stream();
             }
             // Nothing behind this point can log or forward the credential.
             request.headers_mut().remove(AUTHORIZATION);

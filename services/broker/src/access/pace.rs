@@ -15,9 +15,7 @@ use tokio::time::Instant;
 
 /// How much of its quota a caller can save up while it uses less.
 const SAVED: Duration = Duration::from_secs(1);
-/// Older debts are forgotten. Polls are never refused, so what they owe would add up.
-const MOST_OWED: Duration = Duration::from_secs(10);
-/// A call that would have to wait longer is refused.
+/// A call that would have to wait longer is refused, and a poll gets no records.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// Polls and heartbeats wait no longer than this, and are never refused: the member would lose its partitions.
 const LONGEST_MEMBER_WAIT: Duration = Duration::from_secs(3);
@@ -42,9 +40,27 @@ pub struct Paces(Mutex<HashMap<Principal, Arc<Pace>>>);
 /// The use of one caller.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// When everything used so far is paid for by the quota, for each [`Use`].
-    paid: Mutex<[Option<Instant>; 3]>,
+    /// One entry for each [`Use`].
+    paid: Mutex<[Option<Paid>; 3]>,
     connections: Connections,
+}
+
+/// When everything used so far is paid for by the quota.
+#[derive(Debug, Clone, Copy)]
+struct Paid {
+    at: Instant,
+    /// The quota with which the time was computed.
+    per_second: u64,
+}
+
+impl Paid {
+    /// The time with another quota. So a higher quota also helps a caller that has a large debt.
+    fn with_quota(self, per_second: u64, now: Instant) -> Instant {
+        if per_second == self.per_second || self.at <= now {
+            return self.at;
+        }
+        now + (self.at - now).mul_f64(self.per_second as f64 / per_second as f64)
+    }
 }
 
 impl Paces {
@@ -67,15 +83,16 @@ impl Pace {
     fn charge(&self, what: Use, amount: u64, per_second: u64, now: Instant) {
         let mut paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
         let earliest = now.checked_sub(SAVED).unwrap_or(now);
-        let from = paid[what as usize].map_or(earliest, |paid| paid.clamp(earliest, now + MOST_OWED));
+        let from =
+            paid[what as usize].map_or(earliest, |paid| paid.with_quota(per_second, now).max(earliest));
         let cost = Duration::from_secs_f64(amount as f64 / per_second as f64);
-        paid[what as usize] = Some(from + cost);
+        paid[what as usize] = Some(Paid { at: from + cost, per_second });
     }
 
     /// When the caller may go on; `None`: at once.
     fn wait_until(&self, what: Use, now: Instant) -> Option<Instant> {
         let paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
-        paid[what as usize].filter(|paid| *paid > now)
+        paid[what as usize].map(|paid| paid.at).filter(|at| *at > now)
     }
 
     fn is_behind(&self, now: Instant) -> bool {
@@ -135,6 +152,11 @@ impl Throttle {
         self.pace.wait_until(what, now)
     }
 
+    /// Whether the caller would have to wait for so long that single calls are refused.
+    pub fn is_used_up(&self, what: Use) -> bool {
+        self.charge(what, 0).is_some_and(|until| until > Instant::now() + LONGEST_WAIT)
+    }
+
     /// Counts a call, and waits until it may begin. A single write or read also waits until the bytes of earlier ones are
     /// paid for. Heartbeats and other small calls never wait for that.
     ///
@@ -159,7 +181,7 @@ impl Throttle {
         let mut latest = None;
         for what in [Some(Use::Calls), bytes].into_iter().flatten() {
             let Some(limit) = self.limit(what) else { continue };
-            let Some(until) = self.pace.wait_until(what, now) else { continue };
+            let Some(until) = self.charge(what, 0) else { continue };
             if until - now > LONGEST_WAIT && !method.keeps_a_session() {
                 let message =
                     format!("{} has used up its quota of {limit} {what} per second", self.principal);
@@ -167,8 +189,9 @@ impl Throttle {
             }
             latest = latest.max(Some(until.min(now + LONGEST_MEMBER_WAIT)));
         }
-        if let Some(limit) = self.limit(Use::Calls) {
-            self.pace.charge(Use::Calls, 1, limit, now);
+        // Heartbeats and polls are never refused. If those above the quota counted, their debt would grow without end.
+        if self.pace.wait_until(Use::Calls, now).is_none_or(|until| until - now <= LONGEST_MEMBER_WAIT) {
+            self.charge(Use::Calls, 1);
         }
         if let Some(until) = latest {
             tokio::time::sleep_until(until).await;
@@ -209,7 +232,9 @@ mod tests {
         assert_eq!(pace.wait_until(Use::BytesOut, now), None, "the others do not matter");
         let later = now + Duration::from_secs(200);
         (0..100).for_each(|_| pace.charge(Use::BytesIn, 5_000, 1_000, later));
-        assert_eq!(wait(200), Some(MOST_OWED + Duration::from_secs(5)), "debts do not add up for hours");
+        assert_eq!(wait(200), Some(Duration::from_secs(499)), "the debts of parallel calls add up");
+        pace.charge(Use::BytesIn, 0, 2_000, later);
+        assert_eq!(wait(200), Some(Duration::from_millis(249_500)), "a higher quota pays them sooner");
     }
 
     #[test]

@@ -24,7 +24,8 @@ pub trait CheckedRequest {
     fn check(&self, access: &Access) -> Result<(), ApiError>;
 }
 
-fn topics<'a>(
+/// Checks one right on each of these topics.
+pub(super) fn topics<'a>(
     access: &Access,
     operation: Operation,
     names: impl IntoIterator<Item = &'a String>,

@@ -1,13 +1,17 @@
 //! [`Access`]: the rights of one call.
 
+use super::audit::Origin;
 use super::authenticate::{AccessControl, Credential};
-use http::Extensions;
+use super::pace::{Throttle, Use};
+use http::{Extensions, Uri};
 use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use thalweg_core::access::{AccessImage, Decision, Operation, Principal, Resource, ResourceType, TokenId};
+use thalweg_core::access::{
+    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, Operation, Principal, Resource, ResourceType, TokenId,
+};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::{ApiError, v1};
@@ -31,6 +35,8 @@ pub struct Limited {
     credential: Option<Credential>,
     is_super_user: bool,
     address: Option<IpAddr>,
+    /// Its path names the method.
+    uri: Uri,
     used: Mutex<UsedRights>,
 }
 
@@ -52,7 +58,8 @@ impl Access {
 
     /// Checks that the caller may do this. The answer does not depend on whether the resource exists.
     ///
-    /// Errors: `PERMISSION_DENIED`, `UNAUTHENTICATED` (the token was revoked since the call began).
+    /// Errors: `PERMISSION_DENIED`, `ACCESS_CHANGED` (the credential has ended since the call began), `INVALID_REQUEST`
+    /// (the name is too long).
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         match self {
             Access::Unlimited => Ok(()),
@@ -118,10 +125,19 @@ impl Access {
     }
 
     /// Notes in the audit log that the caller has opened a stream.
-    pub fn note_stream(&self, path: &str) {
+    pub fn note_stream(&self) {
         if let Access::Limited(limited) = self {
-            limited.control.audit().opened(limited.principal(), limited.address, path);
+            // The rights that the stream uses get lines of their own.
+            let rule = if limited.is_super_user { SUPER_USER } else { "every caller may open a stream" };
+            limited.control.audit().opened(limited.origin(), rule);
         }
+    }
+
+    /// Whether the caller has received so much more than its quota allows that it gets no records now.
+    pub fn is_over_read_quota(&self) -> bool {
+        let Access::Limited(limited) = self else { return false };
+        let throttle = limited.principal().map(|principal| Throttle::new(&limited.control, principal));
+        throttle.is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
     }
 
     /// Waits until the call must end, because the caller has lost its credential or a right that the call uses.
@@ -175,6 +191,9 @@ impl Drop for Change {
     }
 }
 
+/// What the audit log names in place of a rule if the caller needs none.
+const SUPER_USER: &str = "super user";
+
 /// How many rights of a call the audit log names.
 const MAX_EXPLAINED: usize = 20;
 
@@ -193,15 +212,20 @@ impl Limited {
         control: Arc<AccessControl>,
         credential: Option<Credential>,
         address: Option<IpAddr>,
+        uri: Uri,
     ) -> Limited {
         let version = control.with_image(AccessImage::version);
         let used = UsedRights { version, rights: HashMap::new(), len: 0 };
         let is_super_user = credential.as_ref().is_some_and(|shown| control.is_super_user(&shown.principal));
-        Limited { control, credential, is_super_user, address, used: Mutex::new(used) }
+        Limited { control, credential, is_super_user, address, uri, used: Mutex::new(used) }
     }
 
     fn principal(&self) -> Option<&Principal> {
         self.credential.as_ref().map(|credential| &credential.principal)
+    }
+
+    fn origin(&self) -> Origin<'_> {
+        Origin { principal: self.principal(), address: self.address, path: self.uri.path() }
     }
 
     fn used(&self) -> std::sync::MutexGuard<'_, UsedRights> {
@@ -219,13 +243,8 @@ impl Limited {
         self.control.with_image(|image| {
             for (operation, resource) in all.take(MAX_EXPLAINED) {
                 let separator = if text.is_empty() { "" } else { ", " };
-                let principal = self.principal().map_or("", Principal::as_str);
-                let _ = write!(text, "{separator}{operation} on {resource}");
-                let _ = match image.decide(principal, operation, resource) {
-                    _ if self.is_super_user => write!(text, " (super user)"),
-                    Decision::Allowed(rule) => write!(text, " ({rule})"),
-                    Decision::Denied(_) => Ok(()),
-                };
+                let rule = self.rule(image, operation, resource);
+                let _ = write!(text, "{separator}{operation} on {resource} ({rule})");
             }
         });
         if used.len > MAX_EXPLAINED {
@@ -234,30 +253,54 @@ impl Limited {
         text
     }
 
+    /// The rule that allows or denies this, for the audit log.
+    fn rule(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> String {
+        let decision = match self.principal() {
+            None => return "the caller has no credential".to_owned(),
+            Some(_) if self.is_super_user => return SUPER_USER.to_owned(),
+            Some(principal) => image.decide(principal.as_str(), operation, resource),
+        };
+        match decision {
+            Decision::Allowed(rule) | Decision::Denied(Some(rule)) => rule.to_string(),
+            Decision::Denied(None) => "no rule allows it".to_owned(),
+        }
+    }
+
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right of the older
         // ones would count as checked with them.
         let mut used = self.used();
         self.control.with_image(|image| {
-            if used.version == image.version() && used.contains(operation, resource) {
+            // A credential expires without a change of the version.
+            if used.version == image.version() && used.contains(operation, resource) && !self.has_expired() {
                 return Ok(());
             }
-            match self.decide(image, operation, resource) {
-                None => {
-                    used.insert(operation, resource);
-                    Ok(())
+            let refusal = self.decide(image, operation, resource);
+            let is_first_use = refusal.is_none() && used.insert(operation, resource);
+            drop(used);
+            let (audit, rule) = (self.control.audit(), || self.rule(image, operation, resource));
+            let Some(error) = refusal else {
+                // Calls that change the cluster have a line of their own.
+                if is_first_use && matches!(operation, Operation::Read | Operation::Write) {
+                    audit.allowed(self.origin(), operation, resource, rule);
                 }
-                Some(error) => {
-                    drop(used);
-                    self.control.audit().denied(self.principal(), self.address, operation, resource);
-                    if self.control.refuses() { Err(error) } else { Ok(()) }
-                }
+                return Ok(());
+            };
+            match error.code {
+                ErrorCode::PermissionDenied => audit.denied(self.origin(), operation, resource, rule),
+                ErrorCode::AccessChanged => audit.refused_credential(self.address, &error),
+                _ => {}
             }
+            if self.control.refuses() { Err(error) } else { Ok(()) }
         })
     }
 
     /// Why the caller may not do this; `None` if it may.
     fn decide(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> Option<ApiError> {
+        // This comes first, so that such a name is never kept, logged or repeated.
+        if resource.name.len() > MAX_RESOURCE_NAME_LEN {
+            return Some(name_too_long(resource.kind));
+        }
         if let Some(error) = self.invalid_credential(image) {
             return Some(error);
         }
@@ -277,14 +320,18 @@ impl Limited {
         }
     }
 
+    fn has_expired(&self) -> bool {
+        self.credential.as_ref().is_some_and(|credential| credential.has_expired(&self.control))
+    }
+
+    /// The error if the credential has ended since the call began. The client may have a new credential already, so it
+    /// can retry. If it has none, its next call is refused.
     fn invalid_credential(&self, image: &AccessImage) -> Option<ApiError> {
-        let Credential { token, expires, .. } = self.credential.as_ref()?;
+        let token = self.credential.as_ref()?.token.as_ref();
         let is_known = token
-            .as_ref()
             .is_none_or(|token| image.token(token.id.as_str()).is_some_and(|now| now.hash == token.hash));
-        let is_valid = is_known && expires.is_none_or(|expires| expires > self.control.now());
-        let message = "the token has been revoked or has expired";
-        (!is_valid).then(|| ApiError::new(ErrorCode::Unauthenticated, message))
+        let message = "the caller's token or certificate has been revoked or has expired; call again";
+        (!is_known || self.has_expired()).then(|| ApiError::new(ErrorCode::AccessChanged, message))
     }
 
     /// Why the call must end; `None` if it may go on.
@@ -294,10 +341,8 @@ impl Limited {
         }
         let mut used = self.used();
         self.control.with_image(|image| {
-            if self.invalid_credential(image).is_some() {
-                // The client may have a new token already. If not, its next call tells it.
-                let message = "the caller's token has been revoked or has expired; open the stream again";
-                return Some(ApiError::new(ErrorCode::AccessChanged, message));
+            if let Some(error) = self.invalid_credential(image) {
+                return Some(error);
             }
             if used.version == image.version() || self.is_super_user {
                 return None;
@@ -330,12 +375,25 @@ impl UsedRights {
         self.rights.get(&(operation, resource.kind)).is_some_and(|names| names.contains(resource.name))
     }
 
-    fn insert(&mut self, operation: Operation, resource: Resource<'_>) {
-        if self.len < MAX_USED_RIGHTS {
-            let names = self.rights.entry((operation, resource.kind)).or_default();
-            self.len += usize::from(names.insert(resource.name.to_owned()));
+    /// Remembers a right if there is room. Returns whether it was not remembered before.
+    fn insert(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
+        let is_new = !self.contains(operation, resource);
+        if is_new && self.len < MAX_USED_RIGHTS {
+            self.rights.entry((operation, resource.kind)).or_default().insert(resource.name.to_owned());
+            self.len += 1;
         }
+        is_new
     }
+}
+
+/// The error for a name that no resource can have. It does not repeat the name.
+fn name_too_long(kind: ResourceType) -> ApiError {
+    let field = match kind {
+        ResourceType::Topic | ResourceType::Cluster => "topic",
+        ResourceType::Group => "group_id",
+        ResourceType::TransactionalId => "transactional_id",
+    };
+    ApiError::invalid(field, format!("a name has at most {MAX_RESOURCE_NAME_LEN} bytes"))
 }
 
 impl fmt::Debug for Limited {

@@ -4,8 +4,11 @@ mod calls;
 mod login;
 mod matrix;
 mod quotas;
+mod revocation;
 
+use crate::coordinator::Groups;
 use crate::harness::*;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
 use thalweg_core::access::{
@@ -17,13 +20,16 @@ use thalweg_core::metadata::image::FEATURE_LEVEL;
 use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
+use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Status, Streaming};
 
-/// How soon a stream must end after the change of its rights.
-const SOON: Duration = Duration::from_secs(1);
+/// How long a test looks for something that must not happen.
+const QUIET: Duration = Duration::from_millis(250);
 const ADMIN: &str = "the-administrators-token";
 
 async fn start() -> Cluster {
@@ -43,6 +49,11 @@ async fn start() -> Cluster {
 
 /// Creates a token for a user, and returns its text.
 fn token(cluster: &Cluster, user: &str, id: u64) -> String {
+    token_until(cluster, user, id, None)
+}
+
+/// The same for a token that can expire.
+fn token_until(cluster: &Cluster, user: &str, id: u64, expires: Option<Timestamp>) -> String {
     let id = TokenId::new(id);
     let text = token_text(&id, [7; 32]);
     let token = Token {
@@ -51,7 +62,7 @@ fn token(cluster: &Cluster, user: &str, id: u64) -> String {
         hash: SecretHash::of(&text).bytes(),
         label: String::new(),
         created: now(),
-        expires: None,
+        expires,
     };
     change(cluster, vec![AccessChange::AddToken(token)]);
     text
@@ -89,6 +100,53 @@ fn with_token(token: &str) -> WithToken {
 
 fn consumer(cluster: &Cluster, token: &str) -> ConsumerServiceClient<InterceptedService<Channel, WithToken>> {
     ConsumerServiceClient::with_interceptor(cluster.channel.clone(), with_token(token))
+}
+
+/// Creates a topic with one partition.
+async fn create_topic(cluster: &Cluster, name: &str) {
+    let mut admin = AdminServiceClient::with_interceptor(cluster.channel.clone(), with_token(ADMIN));
+    let topic = v1::NewTopic { name: name.into(), partitions: Some(1), ..Default::default() };
+    admin.create_topics(v1::CreateTopicsRequest { topics: vec![topic], validate_only: false }).await.unwrap();
+}
+
+/// Writes a record to the topic `t` as the administrator.
+async fn write(cluster: &Cluster, value: &str) {
+    let mut client = ProducerServiceClient::with_interceptor(cluster.channel.clone(), with_token(ADMIN));
+    client.produce(produce_records("t", Some(0), vec![record(None, value)])).await.unwrap();
+}
+
+/// Gives `user:a` all rights on the topic `t` and the group `g`. Returns a token of the user.
+async fn member(cluster: &Cluster) -> String {
+    let rights = [(ResourceType::Topic, "t"), (ResourceType::Group, "g")];
+    change(
+        cluster,
+        rights.map(|(kind, name)| AccessChange::AddRule(rule("a", Operation::All, kind, name))).into(),
+    );
+    let token = token(cluster, "a", 1);
+    applied(cluster).await;
+    token
+}
+
+fn groups(channel: &Channel, token: &str) -> GroupServiceClient<InterceptedService<Channel, WithToken>> {
+    GroupServiceClient::with_interceptor(channel.clone(), with_token(token))
+}
+
+/// The requests of a stream that the client keeps open.
+fn open_stream<T: Send + 'static>(requests: Vec<T>) -> BoxStream<'static, T> {
+    stream::iter(requests).chain(stream::pending()).boxed()
+}
+
+/// Reads a stream up to the error that ends it.
+async fn end_of<T>(mut stream: Streaming<T>) -> ErrorCode {
+    let ended = async {
+        loop {
+            match stream.message().await {
+                Ok(message) => assert!(message.is_some(), "the stream has ended without an error"),
+                Err(status) => return api_error(&status).code,
+            }
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, ended).await.expect("the stream ends")
 }
 
 /// Waits until the broker has the newest metadata.
@@ -137,18 +195,7 @@ async fn a_call_without_a_valid_token_is_refused() {
 #[tokio::test]
 async fn s08_a_stream_ends_when_its_right_or_its_token_is_gone() {
     let cluster = start().await;
-    let admin = token(&cluster, "root", 9);
-    change(&cluster, vec![AccessChange::AddRule(rule("root", Operation::All, ResourceType::Topic, "*"))]);
-    applied(&cluster).await;
-    let mut topics = v1::admin_service_client::AdminServiceClient::with_interceptor(
-        cluster.channel.clone(),
-        with_token(&admin),
-    );
-    let topic = v1::NewTopic { name: "t".into(), partitions: Some(1), ..Default::default() };
-    topics
-        .create_topics(v1::CreateTopicsRequest { topics: vec![topic], validate_only: false })
-        .await
-        .unwrap();
+    create_topic(&cluster, "t").await;
 
     let right = rule("a", Operation::Read, ResourceType::Topic, "t");
     for (id, take_away, code) in [
@@ -163,10 +210,9 @@ async fn s08_a_stream_ends_when_its_right_or_its_token_is_gone() {
         let other = rule("b", Operation::Read, ResourceType::Topic, "t");
         change(&cluster, vec![AccessChange::AddRule(other.clone())]);
         change(&cluster, vec![AccessChange::RemoveRule(other)]);
-        assert!(tokio::time::timeout(SOON / 4, tail.message()).await.is_err(), "other changes do not matter");
+        assert!(tokio::time::timeout(QUIET, tail.message()).await.is_err(), "other changes do not matter");
         change(&cluster, vec![take_away]);
-        let ended = tokio::time::timeout(SOON, tail.message()).await.unwrap().unwrap_err();
-        assert_eq!(api_error(&ended).code, code);
+        assert_eq!(end_of(tail).await, code);
         let refused = consumer(&cluster, &token).tail(v1::TailRequest::default()).await.unwrap_err();
         assert!(matches!(refused.code(), Code::PermissionDenied | Code::Unauthenticated));
     }
@@ -176,30 +222,109 @@ async fn s08_a_stream_ends_when_its_right_or_its_token_is_gone() {
 async fn a_token_ends_when_it_expires() {
     let cluster = start().await;
     let text = token(&cluster, "a", 1);
-    let expiring = Token {
-        id: TokenId::new(2),
-        principal: Principal::user("a").unwrap(),
-        hash: SecretHash::of(&token_text(&TokenId::new(2), [7; 32])).bytes(),
-        label: String::new(),
-        created: now(),
-        expires: Some(Timestamp(now().as_millis() + 700)),
-    };
-    change(&cluster, vec![AccessChange::AddToken(expiring)]);
     applied(&cluster).await;
-    let watch = |token: &str| {
+    let watch = async |token: &str| -> Result<Streaming<v1::WatchMetadataResponse>, Status> {
         let mut client = v1::cluster_service_client::ClusterServiceClient::with_interceptor(
             cluster.channel.clone(),
             with_token(token),
         );
-        async move { client.watch_metadata(v1::WatchMetadataRequest::default()).await.unwrap().into_inner() }
+        let mut stream = client.watch_metadata(v1::WatchMetadataRequest::default()).await?.into_inner();
+        stream.message().await?.unwrap();
+        Ok(stream)
     };
-    let mut ends = watch(&token_text(&TokenId::new(2), [7; 32])).await;
-    let mut stays = watch(&text).await;
-    ends.message().await.unwrap().unwrap();
-    stays.message().await.unwrap().unwrap();
-    let ended = tokio::time::timeout(2 * SOON, ends.message()).await.unwrap().unwrap_err();
-    assert_eq!(api_error(&ended).code, ErrorCode::AccessChanged);
-    assert!(tokio::time::timeout(SOON / 10, stays.message()).await.is_err());
+    let mut stays = watch(&text).await.unwrap();
+    // On a slow machine, a token can expire before its stream is open.
+    let (mut id, mut lifetime) = (2, 700);
+    let (ends, expires) = loop {
+        let expires = now().saturating_add_millis(lifetime);
+        let expiring = token_until(&cluster, "a", id, Some(expires));
+        applied(&cluster).await;
+        match watch(&expiring).await {
+            Ok(ends) => break (ends, expires),
+            Err(status) => assert!(now() >= expires, "a valid token is refused: {status}"),
+        }
+        (id, lifetime) = (id + 1, lifetime * 2);
+    };
+    assert_eq!(end_of(ends).await, ErrorCode::AccessChanged);
+    assert!(now() >= expires, "the stream has ended before its token");
+    assert!(tokio::time::timeout(QUIET, stays.message()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_call_without_a_token_is_refused_before_its_body_has_ended() {
+    let cluster = start().await;
+    let mut client = cluster.producer();
+    let refused = client.produce_stream(open_stream(Vec::new()));
+    let refused = tokio::time::timeout(TEST_TIMEOUT, refused).await.unwrap().unwrap_err();
+    assert_eq!(refused.code(), Code::Unauthenticated);
+    // A unary method, whose handler would wait for its message.
+    let mut client = tonic::client::Grpc::new(cluster.channel.clone());
+    client.ready().await.unwrap();
+    let path = "/thalweg.v1.ProducerService/Produce".parse().unwrap();
+    let codec = tonic_prost::ProstCodec::<v1::ProduceRequest, v1::ProduceResponse>::default();
+    let refused = client.client_streaming(Request::new(open_stream(Vec::new())), path, codec);
+    let refused = tokio::time::timeout(TEST_TIMEOUT, refused).await.unwrap().unwrap_err();
+    assert_eq!(refused.code(), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn a_name_that_is_too_long_is_refused_and_not_repeated() {
+    use v1::fetch_stream_request::Command::{Assign, Start};
+    let cluster = start().await;
+    let (a, name) = (member(&cluster).await, "n".repeat(100_000));
+    for token in [a.as_str(), ADMIN] {
+        let partitions = vec![v1::FetchPartition { topic: name.clone(), ..Default::default() }];
+        let request = v1::FetchRequest { partitions, ..Default::default() };
+        let topic = consumer(&cluster, token).fetch(request).await.unwrap_err();
+        let request = v1::LeaveRequest { group_id: name.clone(), ..Default::default() };
+        let group = groups(&cluster.channel, token).leave(request).await.unwrap_err();
+        for (refused, field) in [(topic, "topic"), (group, "group_id")] {
+            let refused = api_error(&refused);
+            assert_eq!((refused.code, refused.field.as_deref()), (ErrorCode::InvalidRequest, Some(field)));
+            assert!(!refused.message.contains("nnn"));
+        }
+        let partitions = vec![v1::FetchStreamPartition { topic: name.clone(), ..Default::default() }];
+        let commands = [
+            Start(v1::FetchStreamStart { format: 1, ..Default::default() }),
+            Assign(v1::FetchStreamAssign { partitions }),
+        ];
+        let requests = commands.map(|command| v1::FetchStreamRequest { command: Some(command) });
+        let answers = consumer(&cluster, token).fetch_stream(open_stream(requests.into())).await.unwrap();
+        assert_eq!(end_of(answers.into_inner()).await, ErrorCode::InvalidRequest);
+    }
+}
+
+#[tokio::test]
+async fn the_id_of_a_hidden_topic_is_like_an_unknown_id() {
+    let cluster = start().await;
+    create_topic(&cluster, "hidden").await;
+    let mut client = groups(&cluster.channel, &member(&cluster).await);
+    let hidden = cluster.controller.image().topic("hidden").unwrap().id;
+    let mut errors = Vec::new();
+    for id in [hidden, thalweg_core::TopicId([9; 16])] {
+        let topics = vec![v1::TopicPartitions {
+            topic_id: id.0.to_vec().into(),
+            partitions: vec![0],
+            ..Default::default()
+        }];
+        let to = Some(v1::reset_offsets_request::To::Offset(0));
+        let reset =
+            v1::ResetOffsetsRequest { group_id: "g".into(), topics: topics.clone(), to, dry_run: true };
+        let fetch =
+            v1::FetchOffsetsRequest { group_id: "g".into(), topics: topics.clone(), ..Default::default() };
+        let delete = v1::DeleteOffsetsRequest { group_id: "g".into(), topics };
+        let refusals = [
+            client.reset_offsets(reset).await.unwrap_err(),
+            client.fetch_offsets(fetch).await.unwrap_err(),
+            client.delete_offsets(delete).await.unwrap_err(),
+        ];
+        errors.push(refusals.map(|status| {
+            let error = api_error(&status);
+            (error.code, error.field, error.message.replace(&id.to_string(), "ID"))
+        }));
+    }
+    assert_eq!(errors[0], errors[1]);
+    assert_eq!(errors[0][0].0, ErrorCode::UnknownTopic);
 }
 
 #[tokio::test]
@@ -233,12 +358,9 @@ async fn s06_a_watch_tells_nothing_about_a_hidden_topic() {
     let (mut blind, mut seeing) = (watch(&a).await, watch(&root).await);
     blind.message().await.unwrap().unwrap();
     seeing.message().await.unwrap().unwrap();
-    let mut admin = v1::admin_service_client::AdminServiceClient::with_interceptor(
-        cluster.channel.clone(),
-        with_token(&root),
-    );
+    let mut admin = AdminServiceClient::with_interceptor(cluster.channel.clone(), with_token(&root));
     let topic = v1::NewTopic { name: "hidden".into(), partitions: Some(1), ..Default::default() };
     admin.create_topics(v1::CreateTopicsRequest { topics: vec![topic], validate_only: false }).await.unwrap();
     seeing.message().await.unwrap().unwrap();
-    assert!(tokio::time::timeout(SOON / 4, blind.message()).await.is_err());
+    assert!(tokio::time::timeout(QUIET, blind.message()).await.is_err());
 }

@@ -117,6 +117,13 @@ pub(super) async fn serve(
             Event::Aged
         }));
     }
+    if let Some(not_after) = peer.as_ref().and_then(|peer| peer.not_after) {
+        // The client must connect again to show its next certificate.
+        events.push(Box::pin(async move {
+            wall_clock_reaches(not_after).await;
+            Event::Aged
+        }));
+    }
     if let Some(age) = shared.config.max_connection_age {
         events.push(Box::pin(async move {
             sleep(spread(age, number)).await;
@@ -170,6 +177,17 @@ pub(super) async fn serve(
         }
         // Clients may disconnect in many ways, and none of them is an error of this server.
         Err(error) => tracing::debug!(?remote, %error, "connection failed"),
+    }
+}
+
+/// Waits until this time since 1970. It looks at the clock again after each minute, because the clock can jump.
+async fn wall_clock_reaches(time: Duration) {
+    loop {
+        let now = Duration::from_millis(crate::SystemClock.now_millis().max(0).cast_unsigned());
+        if now >= time {
+            return;
+        }
+        sleep(time.saturating_sub(now).min(Duration::from_secs(60))).await;
     }
 }
 

@@ -121,6 +121,10 @@ impl Polling<'_> {
 
     /// The request for the readable partitions. The first partition changes with each poll.
     fn fetch_request(&self, wanted: &Wanted, at_once: bool) -> Option<v1::FetchRequest> {
+        // A poll is never refused, because it keeps the member in its group.
+        if self.caller.access.is_over_read_quota() {
+            return None;
+        }
         let image = self.node.engine.metadata.snapshot();
         let readable =
             self.cursor.partitions.iter().filter(|(_, state)| state.next >= 0 && !state.is_revoking);

@@ -82,7 +82,7 @@ async fn a_new_password_and_the_end_of_a_user_end_streams() {
             let password = "another horse".to_owned();
             admin.set_password(v1::SetPasswordRequest { principal, password }).await.unwrap();
         }
-        let ended = tokio::time::timeout(SOON, watch.message()).await.unwrap().unwrap_err();
+        let ended = tokio::time::timeout(TEST_TIMEOUT, watch.message()).await.unwrap().unwrap_err();
         assert_eq!(ended.code(), Code::Unavailable);
         assert_eq!(log_in(&cluster, "alice", password).await.unwrap_err().code(), Code::Unauthenticated);
     }

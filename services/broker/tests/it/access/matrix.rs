@@ -4,7 +4,7 @@
 use super::calls::{self, Call};
 use super::*;
 use bytes::{Buf, BufMut, Bytes};
-use futures_util::{StreamExt, future, stream};
+use futures_util::future;
 use std::collections::BTreeSet;
 use thalweg_proto::ApiError;
 use tonic::client::Grpc;
@@ -12,8 +12,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::prost::Message;
 
-/// How long an allowed call may take. No coordinator runs, so some wait for one.
-const PATIENCE: Duration = Duration::from_millis(400);
+/// How long to look for the refusal of a call that is allowed. No coordinator runs, so some calls wait for one.
+const ALLOWED_WAIT: Duration = Duration::from_millis(400);
 /// A topic, group and transactional id that nobody has created.
 const ABSENT: &str = "absent";
 /// The name of an existing topic with the same length.
@@ -57,8 +57,8 @@ impl Decoder for Raw {
     }
 }
 
-/// The refusal of a call because of missing rights; `None` if there was none.
-async fn refusal(cluster: &Cluster, token: &str, call: &Call) -> Option<ApiError> {
+/// The refusal of a call because of missing rights; `None` if there was none within `wait`.
+async fn refusal(cluster: &Cluster, token: &str, call: &Call, wait: Duration) -> Option<ApiError> {
     let mut client = Grpc::new(cluster.channel.clone());
     client.ready().await.unwrap();
     // A stream stays open, so that the answer does not depend on its end.
@@ -78,7 +78,7 @@ async fn refusal(cluster: &Cluster, token: &str, call: &Call) -> Option<ApiError
         }
         Ok(None)
     };
-    let outcome: Result<Option<ApiError>, Status> = match tokio::time::timeout(PATIENCE, answered).await {
+    let outcome: Result<Option<ApiError>, Status> = match tokio::time::timeout(wait, answered).await {
         Ok(outcome) => outcome,
         Err(_) => Ok(None),
     };
@@ -112,18 +112,7 @@ fn error_in(path: &str, answer: &Bytes) -> Option<ApiError> {
 #[tokio::test]
 async fn s02_every_method_needs_its_rights() {
     let cluster = start().await;
-    let root = token(&cluster, "root", 1_000_000);
-    change(&cluster, vec![AccessChange::AddRule(rule("root", Operation::All, ResourceType::Topic, "*"))]);
-    applied(&cluster).await;
-    let mut topics = v1::admin_service_client::AdminServiceClient::with_interceptor(
-        cluster.channel.clone(),
-        with_token(&root),
-    );
-    let topic = v1::NewTopic { name: EXISTS.into(), partitions: Some(1), ..Default::default() };
-    topics
-        .create_topics(v1::CreateTopicsRequest { topics: vec![topic], validate_only: false })
-        .await
-        .unwrap();
+    create_topic(&cluster, EXISTS).await;
 
     let calls = calls::all(EXISTS);
     let known: BTreeSet<_> = calls.iter().map(|call| call.path.clone()).collect();
@@ -137,7 +126,9 @@ async fn s02_every_method_needs_its_rights() {
         }
         for right in 0..call.rights.len() {
             cases.push((cases.len() as u64, Some("literal"), Some((right, false)), call.path.clone()));
-            cases.push((cases.len() as u64, Some("literal"), Some((right, true)), call.path.clone()));
+            for pattern in ["literal", "prefixed", "*"] {
+                cases.push((cases.len() as u64, Some(pattern), Some((right, true)), call.path.clone()));
+            }
         }
         assert_eq!(call.path, absent.path);
     }
@@ -153,12 +144,14 @@ async fn s02_every_method_needs_its_rights() {
         let rights = &find(present, path).rights;
         for (at, (operation, kind)) in rights.iter().enumerate() {
             let is_missing = *broken == Some((at, false)) || pattern.is_none();
-            let given = |deny| given(&user, *operation, *kind, pattern.unwrap_or("literal"), deny);
+            let pattern = pattern.unwrap_or("literal");
+            let given = |pattern, deny| AccessChange::AddRule(given(&user, *operation, *kind, pattern, deny));
             if !is_missing {
-                changes.push(AccessChange::AddRule(given(false)));
+                // A denial with any pattern wins, also over a rule that names the resource.
+                changes.push(given(if broken.is_some() { "literal" } else { pattern }, false));
             }
             if *broken == Some((at, true)) {
-                changes.push(AccessChange::AddRule(given(true)));
+                changes.push(given(pattern, true));
             }
         }
     }
@@ -170,9 +163,11 @@ async fn s02_every_method_needs_its_rights() {
     let checks = cases.iter().zip(&tokens).map(|((_, pattern, broken, path), token)| {
         let (call, absent, cluster) = (find(present, path), find(absent, path), &cluster);
         async move {
-            let (refused, refused_absent) =
-                future::join(refusal(cluster, token, call), refusal(cluster, token, absent)).await;
             let must_refuse = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
+            let wait = if must_refuse { TEST_TIMEOUT } else { ALLOWED_WAIT };
+            let (refused, refused_absent) =
+                future::join(refusal(cluster, token, call, wait), refusal(cluster, token, absent, wait))
+                    .await;
             let case = format!("{path} with {pattern:?}, without {broken:?}");
             assert_eq!(refused.is_some(), must_refuse, "{case}: {refused:?}");
             if let Some(refused) = refused {
