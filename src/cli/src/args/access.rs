@@ -41,6 +41,9 @@ pub struct AccessArgs {
     /// File with a token for the provider itself. Kubernetes needs one
     #[arg(long, env = "THALWEG_OIDC_TOKEN_FILE", value_name = "FILE", requires = "oidc_issuer")]
     pub oidc_token_file: Option<PathBuf>,
+    /// Shortest time between two requests for the provider's keys. A token with a new key can be refused for this long
+    #[arg(long, env = "THALWEG_OIDC_FETCH_PAUSE", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    pub oidc_fetch_pause: Duration,
 }
 
 /// Values of `--access-control`.
@@ -83,7 +86,8 @@ impl AccessArgs {
                 ca_file: self.oidc_ca_file.clone(),
                 token_file: self.oidc_token_file.clone(),
             });
-            provider.map(Arc::new).map_err(|error| CliError::usage(format_args!("--oidc-issuer: {error}")))
+            let provider = provider.map(|provider| Arc::new(provider.with_pause(self.oidc_fetch_pause)));
+            provider.map_err(|error| CliError::usage(format_args!("--oidc-issuer: {error}")))
         });
         Ok(AccessConfig {
             mode,
