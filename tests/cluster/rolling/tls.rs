@@ -108,6 +108,7 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
     let ca = certificates.path("ca.crt");
     let config = ClientConfig::from(cluster.bootstrap().as_str()).tls(Tls::new(&ca).unwrap());
+    let reader = Reader::start(config.clone());
     let mut load = Load::start_with(config);
     let (old_ca, new_ca) =
         (std::fs::read_to_string(&ca).unwrap(), std::fs::read_to_string(next.path("ca.crt")).unwrap());
@@ -126,7 +127,9 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
         restart(&mut cluster, Process::Broker(i32::try_from(step).unwrap()), None);
     }
     let written = load.finish();
-    written.check(&load::read_all(&cluster));
+    let stored = load::read_all(&cluster);
+    written.check(&stored);
+    assert!(reader.finish(written.count()) == stored, "the consumer got every record once and in order");
     std::fs::write(next.path("old.crt"), old_ca).unwrap();
     let refused = Cli::new(&["topic", "list", "--bootstrap", cluster.endpoint(1)])
         .args(["--tls-ca-file", &next.path("old.crt")])

@@ -1,0 +1,77 @@
+//! Tokens of an OpenID Connect provider that the test runs.
+
+#[path = "../../../src/oidc/tests/server/mod.rs"]
+mod server;
+
+use super::Secured;
+use crate::harness::{RunningCommand, eventually};
+use server::{Key, Server};
+
+const PRINCIPAL: &str = "oidc:system:serviceaccount:a:b";
+
+#[test]
+fn clients_work_while_the_provider_changes_its_keys_goes_away_and_comes_back() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let provider = runtime.block_on(Server::start());
+    let publish =
+        |keys: &[&Key]| *provider.keys.lock().unwrap() = keys.iter().map(|key| key.public()).collect();
+    let [first, second, third] = ["1", "2", "3"].map(Key::new);
+    publish(&[&first]);
+    let secured = Secured::start(&[
+        ("THALWEG_OIDC_ISSUER", &provider.issuer()),
+        ("THALWEG_OIDC_CA_FILE", provider.ca.path().to_str().unwrap()),
+        ("THALWEG_OIDC_FETCH_PAUSE", "1ms"),
+    ]);
+    secured.admin(&["topic", "create", "events", "--partitions", "1"]);
+    secured.admin(&["acl", "add", PRINCIPAL, "read,write", "events"]);
+    secured.admin(&["acl", "add", PRINCIPAL, "read", "group:pods"]);
+    // Each signature is different, so the broker has to verify each token.
+    let is_accepted = |key: &Key| {
+        std::fs::write(secured.token_file("probe"), key.token(provider.claims())).unwrap();
+        secured.by("probe", &["token", "whoami"]).run().text() == format!("{PRINCIPAL}\n")
+    };
+    // Replaces the file in one step, as Kubernetes does.
+    let renew = |key: &Key| {
+        eventually("the broker knows the key", || is_accepted(key).then_some(()));
+        std::fs::rename(secured.token_file("probe"), secured.token_file("pod")).unwrap();
+    };
+
+    renew(&first);
+    let (bootstrap, token) = (secured.dev.addr().to_string(), secured.token_file("pod"));
+    let connect = ["--bootstrap", bootstrap.as_str(), "--token-file", &token];
+    let consume = ["consume", "events", "--group", "pods", "--auto-offset-reset", "earliest"];
+    let mut member = RunningCommand::start(&[&consume[..], &connect].concat());
+    let mut producer = RunningCommand::start(&[&["produce", "events"][..], &connect].concat());
+    let mut clients_work = |phase: &str| {
+        for n in 0..10 {
+            assert!(producer.write(format!("{phase} {n}\n").as_bytes()), "{}", producer.stderr_text());
+            assert_eq!(member.line(), format!("{phase} {n}").as_bytes());
+        }
+        // A new client opens all its streams with the newest token.
+        secured.by("pod", &["produce", "events"]).input(format!("{phase}\n")).run().ok();
+        assert_eq!(member.line(), phase.as_bytes());
+    };
+    clients_work("first key");
+
+    publish(&[&first, &second]);
+    renew(&second);
+    clients_work("second key");
+
+    provider.set_away(true);
+    publish(&[&first, &second, &third]);
+    assert!(!is_accepted(&third), "the broker cannot fetch the new key");
+    renew(&second);
+    clients_work("away");
+
+    provider.set_away(false);
+    renew(&third);
+    clients_work("back");
+
+    producer.close_stdin();
+    assert!(producer.wait().success(), "{}", producer.stderr_text());
+    assert!(member.is_running(), "{}", member.stderr_text());
+    let fourth = Key::new("4");
+    publish(&[&third, &fourth]);
+    renew(&fourth);
+    assert!(!is_accepted(&first), "a key that the provider has withdrawn");
+}
