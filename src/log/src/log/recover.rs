@@ -14,6 +14,8 @@ use thalweg_core::batch::BatchIter;
 
 /// Bytes that are read and written again at a time.
 const REWRITE_CHUNK: usize = 256 << 10;
+/// The index of a segment up to this size usually has less than a page of entries.
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The result of a scan.
 pub(super) struct Recovered {
@@ -121,7 +123,11 @@ pub(super) fn recover(
         }
         scanned.push((base, scan.has_control_batches));
         write_again(&segment, &scan, journaled)?;
-        store_index(location, &segment, is_last || scan.damage.is_some());
+        // The small index of the active segment stays in memory, as it does after appends. Its files do not count until
+        // they are written again.
+        if !is_last || scan.damage.is_some() || scan.size > SMALL_SEGMENT_BYTES {
+            store_index(location, &segment, is_last || scan.damage.is_some());
+        }
         i += 1;
     }
     Ok(Recovered { segments, end, scanned_from, epochs, scanned })
@@ -259,11 +265,11 @@ fn out_of_place(batch: &Scanned, expected: Offset) -> String {
 fn write_again(segment: &Segment, scan: &Scan, was_journaled: bool) -> Result<(), OpenError> {
     let io = |err| StorageError::io("write again", &segment.path(), err);
     let file = segment.open_file()?;
-    let mut chunk = vec![0; REWRITE_CHUNK];
-    let mut at = scan.unsynced;
+    let (mut chunk, mut at) = (Vec::new(), scan.unsynced);
     while at < scan.size {
         let left = usize::try_from(scan.size - at).unwrap_or(usize::MAX);
-        let part = &mut chunk[..left.min(REWRITE_CHUNK)];
+        chunk.resize(left.min(REWRITE_CHUNK), 0);
+        let part = &mut chunk[..];
         file.read_exact_at(part, at).map_err(io)?;
         match file.write_all_at(&mut [IoSlice::new(part)], at) {
             // On some file systems even overwriting needs new space. A full disk must not prevent the log
