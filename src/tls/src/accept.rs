@@ -20,6 +20,8 @@ pub struct Accepted<T> {
     pub is_server: bool,
     /// The principal that the peer's certificate proves, such as `cert:billing`.
     pub principal: Option<String>,
+    /// When the peer's certificate expires, since 1970.
+    pub not_after: Option<std::time::Duration>,
 }
 
 impl Tls {
@@ -55,11 +57,13 @@ impl Tls {
         };
         let accepting =
             TlsAcceptor::from(Arc::clone(choose(server))).accept(ReadAhead::new(io)).into_fallible();
-        let stream = accepting.await.map_err(|(error, io)| (error, io.into_inner()))?;
+        let mut stream = accepting.await.map_err(|(error, io)| (error, io.into_inner()))?;
+        stream.get_mut().1.set_buffer_limit(Some(crate::WRITE_BYTES));
         // Sessions that are resumed are checked again, too.
         let shown = stream.get_ref().1.peer_certificates();
         let is_server = shown.is_some_and(|shown| loaded.is_server(shown));
         let principal = shown.and_then(|shown| name::principal(shown.first()?));
-        Ok(Accepted { stream, is_server, principal })
+        let not_after = shown.and_then(|shown| name::not_after(shown.first()?));
+        Ok(Accepted { stream, is_server, principal, not_after })
     }
 }

@@ -34,7 +34,10 @@ impl Tls {
         })?;
         let connector = TlsConnector::from(self.current().await.client.clone());
         let error = match connector.connect(name, ReadAhead::new(dial().await?)).await {
-            Ok(stream) => return Ok(Either::Left(stream)),
+            Ok(mut stream) => {
+                stream.get_mut().1.set_buffer_limit(Some(crate::WRITE_BYTES));
+                return Ok(Either::Left(stream));
+            }
             Err(error) => error,
         };
         if !self.allows_plaintext {
