@@ -98,6 +98,47 @@ fn restoring_old_controllers_under_running_brokers_loses_nothing() {
 }
 
 #[test]
+fn restoring_two_of_three_controllers_loses_nothing() {
+    let mut cluster = Cluster::start();
+    cluster.create_topic("old", 1, &[]);
+    stop_controllers(&mut cluster);
+    for id in cluster.controller_ids() {
+        let folder = cluster.controller_dir(id);
+        copy_folder(&folder, &folder.with_extension("copy"));
+    }
+    start_controllers(&mut cluster);
+    await_health(&cluster);
+    cluster.create_topic("new", 1, &[]);
+    produce(&cluster, "new", 0, 100);
+    produce(&cluster, "old", 0, 100);
+
+    // The leader has certainly applied changes that the copies lack.
+    let newer = cluster.leading_controller();
+    stop_controllers(&mut cluster);
+    let restored: Vec<u64> = cluster.controller_ids().into_iter().filter(|id| *id != newer).collect();
+    for id in &restored {
+        let folder = cluster.controller_dir(*id);
+        copy_folder(&folder.with_extension("copy"), &folder);
+        cluster.controller(*id).spawn();
+    }
+    restored.iter().for_each(|id| drop(cluster.controller(*id).await_ready()));
+    eventually("each broker has set its replica aside", || {
+        let listed = cluster.cli(&["cluster", "set-aside"]).run().text();
+        (listed.lines().filter(|line| line.starts_with("new ")).count() == 3).then_some(())
+    });
+    cluster.controller(newer).spawn();
+    eventually("the third controller reports that its metadata is newer", || {
+        cluster.controller(newer).stderr_tail().contains("restored from an older copy").then_some(())
+    });
+    assert!(!cluster.controller(newer).wait().success());
+    cluster.cli(&["cluster", "remove-voter", &newer.to_string()]).run().ok();
+    cluster.cli(&["cluster", "set-aside", "restore"]).run().ok();
+    await_records(&cluster, "old", 100);
+    await_records(&cluster, "new", 100);
+    await_health(&cluster);
+}
+
+#[test]
 fn lost_controllers_are_recovered_from_the_brokers() {
     let mut cluster = Cluster::with_groups();
     cluster.create_topic("t", 1, &["retention.ms=123456789"]);

@@ -1,7 +1,7 @@
 //! The disk is full. Appends must be refused, stored records must stay readable, and writes must continue
 //! when space is free again.
 
-use crate::harness::{Api, Dev, SmallDisk, batch, dump_verify_all};
+use crate::harness::{Api, Dev, SmallDisk, batch, dump_verify_all, eventually};
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use tonic::Code;
@@ -60,6 +60,30 @@ async fn a_full_disk_refuses_appends_and_recovers() {
     append(&api, value(stored.len()), &mut stored).await.unwrap();
     dev.stop();
     dump_verify_all(dev.data_dir());
+}
+
+/// The controller and the broker share the disk, so each command needs space on it too.
+#[test]
+fn a_full_disk_is_freed_by_deleting_a_topic() {
+    let mount_point = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(mount_point.path()) else { return };
+    let dev = Dev::start_with(tempfile::tempdir().unwrap(), disk.path().join("data"));
+    dev.cli(&["topic", "create", "large", "--config", "file.delete.delay.ms=0"]).run().ok();
+    dev.cli(&["topic", "create", "kept"]).run().ok();
+    let lines = |count: usize| format!("{}\n", "x".repeat(VALUE)).repeat(count);
+    dev.cli(&["produce", "large"]).input(lines(100)).run().ok();
+    dev.cli(&["produce", "kept"]).input("before\n").run().ok();
+    disk.fill();
+    let produce =
+        |topic| dev.cli(&["produce", topic, "--delivery-timeout-ms", "2000"]).input(lines(10)).run();
+    eventually("the producer reports the full disk", || {
+        produce("large").stderr.contains("is full").then_some(())
+    });
+    dev.cli(&["topic", "alter", "large", "--config", "retention.bytes=1048576"]).run().ok();
+    dev.cli(&["topic", "delete", "large"]).run().ok();
+    eventually("records are accepted again", || (produce("kept").code == 0).then_some(()));
+    let first = dev.cli(&["consume", "kept", "--from-beginning", "--max-records", "1"]).run().ok();
+    assert_eq!(first.text(), "before\n");
 }
 
 /// Appends one record. Adds it to `stored` if it was acknowledged.

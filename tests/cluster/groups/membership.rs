@@ -244,3 +244,23 @@ fn a_pattern_includes_topics_that_are_created_later() {
         owners(&crate::harness::group_json(&bootstrap, "g").unwrap()).into_keys().collect();
     assert_eq!(topics, ["metrics-a-0", "metrics-b-0"].map(str::to_owned).into());
 }
+
+#[test]
+fn a_missing_topic_of_one_member_does_not_keep_others_from_getting_partitions() {
+    let dev = Dev::start();
+    let bootstrap = dev.addr().to_string();
+    dev.cli(&["topic", "create", TOPIC, "--partitions", "2"]).run().ok();
+    dev.cli(&["topic", "create", "gone"]).run().ok();
+    let _first = Member::start(&bootstrap, "gone", GROUP, &[]);
+    await_sizes(&bootstrap, GROUP, &[1]);
+    dev.cli(&["topic", "delete", "gone"]).run().ok();
+    let second = Member::start(&bootstrap, TOPIC, GROUP, &[]);
+    await_sizes(&bootstrap, GROUP, &[2, 0]);
+    for partition in ["0", "1"] {
+        dev.cli(&["produce", TOPIC, "--partition", partition]).input("record\n").run().ok();
+    }
+    eventually("the other member reads both partitions", || {
+        let read: BTreeSet<i32> = second.seen().iter().map(|record| record.partition).collect();
+        (read.len() == 2).then_some(())
+    });
+}
