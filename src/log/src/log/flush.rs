@@ -336,7 +336,7 @@ impl Log {
     pub(crate) fn close(&self) -> Result<(), StorageError> {
         self.make_room_for_files();
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        if !self.store_state(&*self.location.storage)? {
+        if self.store_state(&*self.location.storage, false)?.is_none() {
             return Ok(());
         }
         self.flush()?;
@@ -351,28 +351,42 @@ impl Log {
     }
 
     /// Like [`Log::close`], without syncs. The log is closed after the batch and a [`Log::flush`].
+    ///
+    /// A tiny active segment gets neither indexes nor a snapshot of the producers. The next start reads its
+    /// batches instead, which is faster than creating three files for each of thousands of logs.
     pub(crate) fn close_in_batch(&self, batch: &BatchedStorage) -> Result<(), StorageError> {
         self.make_room_for_files();
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.store_state(batch)? {
-            let active = Arc::clone(&self.appender().active);
+        let Some(is_complete) = self.store_state(batch, true)? else { return Ok(()) };
+        let active = Arc::clone(&self.appender().active);
+        if is_complete {
             active.sync_index(batch)?;
+        } else {
+            active.sync_aborts(batch)?;
         }
         Ok(())
     }
 
-    /// Refuses later appends, and writes what the next start needs. Returns whether the log was open.
-    fn store_state(&self, storage: &dyn Storage) -> Result<bool, StorageError> {
+    /// Refuses later appends, and writes what the next start needs. With `skip_tiny`, it leaves out what can be
+    /// read from a tiny active segment. Returns whether it left out nothing, or `None` if the log was not open.
+    fn store_state(&self, storage: &dyn Storage, skip_tiny: bool) -> Result<Option<bool>, StorageError> {
         let mut appender = self.appender();
         match self.lifecycle() {
             Lifecycle::Open => {}
-            Lifecycle::Closed | Lifecycle::Deleted => return Ok(false),
+            Lifecycle::Closed | Lifecycle::Deleted => return Ok(None),
             Lifecycle::Failed => self.check_writable()?,
         }
         self.volume.check()?;
-        appender.active.seal()?;
+        let is_complete = !(skip_tiny && appender.active.size() > 0 && appender.active.is_tiny());
+        if is_complete {
+            appender.active.seal()?;
+        } else {
+            appender.active.seal_without_index()?;
+        }
         self.write_aborts(&appender);
-        appender.producers.take_snapshot(storage, &self.location.dir)?;
+        if is_complete {
+            appender.producers.take_snapshot(storage, &self.location.dir)?;
+        }
         // An epoch without records need not be stored, because it starts at the log's end.
         if appender.epochs.unwritten_from().is_some_and(|from| from < self.log_end_offset()) {
             appender.epochs.persist_in(storage)?;
@@ -380,7 +394,7 @@ impl Log {
         self.update_unwritten_epochs(&appender);
         self.set_lifecycle(Lifecycle::Closed);
         self.tail.clear();
-        Ok(true)
+        Ok(Some(is_complete))
     }
 
     /// Deletes the log. `rename` removes the folder's name. It runs while nothing is written or synced,

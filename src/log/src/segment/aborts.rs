@@ -71,7 +71,7 @@ impl Segment {
     }
 
     /// Makes the index stable. Returns whether there was anything to sync.
-    pub(super) fn sync_aborts(&self, storage: &dyn Storage) -> Result<bool, StorageError> {
+    pub fn sync_aborts(&self, storage: &dyn Storage) -> Result<bool, StorageError> {
         match &mut *locked(&self.aborts) {
             Some(index) if self.has_aborts() => index.sync(storage).map_err(|err| {
                 StorageError::io("sync the aborted transactions in", &self.abort_index_path(), err)

@@ -164,14 +164,20 @@ impl Segment {
         false
     }
 
-    /// Builds the index from the log, and stores it if the disk allows.
-    fn build_index(&self) -> Result<SegmentIndex, ReadError> {
+    /// Builds the index from the log, only in memory.
+    pub(super) fn scan_index(&self) -> Result<SegmentIndex, ReadError> {
         let mut index = SegmentIndex::empty(&self.location.dir, self.base);
         let file = self.open_file()?;
         let mut scan = BatchScan::headers(&*file, 0, self.size());
         while let Some(batch) = scan.next().map_err(|err| self.scan_error(err))? {
             index.note(&batch, self.base, self.index_interval);
         }
+        Ok(index)
+    }
+
+    /// Builds the index from the log, and stores it if the disk allows.
+    fn build_index(&self) -> Result<SegmentIndex, ReadError> {
+        let mut index = self.scan_index()?;
         // An empty segment has no index files before its first roll or recovery.
         if self.size() > 0 {
             tracing::info!(partition = %self.location.partition, segment = %self.base, "rebuilt the index");

@@ -10,6 +10,9 @@ use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;
 use thalweg_core::Offset;
 
+/// The largest size of a [tiny](Segment::is_tiny) segment, in bytes.
+const TINY_BYTES: u64 = 32 << 10;
+
 /// The caller of these methods holds the append lock.
 impl Segment {
     /// Reserves disk space for `len` more bytes. Ignores errors, because the write itself reports a full
@@ -75,7 +78,22 @@ impl Segment {
     /// Loads the index if it is not loaded. The index of the active segment is always loaded, because
     /// `publish` needs it.
     pub fn load_index(&self) -> Result<(), ReadError> {
+        let mut index = locked(&self.index);
+        if index.is_none() && self.size() > 0 && self.is_tiny() {
+            *index = Some(self.scan_index()?);
+        }
+        drop(index);
         self.index().map(drop)
+    }
+
+    /// Whether the segment is read faster than files about it are written, and has no index files. The active
+    /// segment of a closed log may stay like that.
+    pub fn is_tiny(&self) -> bool {
+        let is_missing = |extension| {
+            let path = index_file::path_of(&self.location.dir, self.base.get(), extension);
+            self.location.storage.exists(&path).is_ok_and(|exists| !exists)
+        };
+        self.size() <= TINY_BYTES && is_missing(offset::EXTENSION) && is_missing(time::EXTENSION)
     }
 
     /// Whether an index has no space for another entry, or the offset `last` is too far from the base offset.
@@ -98,8 +116,14 @@ impl Segment {
             index.finish(self.base);
             index.store(&*self.location.storage).map_err(|err| io("store the index of", err))?;
         }
+        self.seal_without_index()
+    }
+
+    /// Like [`Segment::seal`], but the offset and time indexes stay in memory.
+    pub fn seal_without_index(&self) -> Result<(), StorageError> {
         self.store_aborts()?;
-        self.release_reserved().map_err(|err| io("release reserved space of", err))
+        self.release_reserved()
+            .map_err(|err| StorageError::io("release reserved space of", &self.path(), err))
     }
 
     /// Releases the disk space that is reserved after the end. Must not run at the same time as a write.

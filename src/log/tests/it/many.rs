@@ -1,6 +1,8 @@
 //! Many logs that are created and deleted at once.
 
-use crate::harness::{EPOCH, NOW, flush, manager_config, open, plain, records_of, small, tp};
+use crate::harness::{
+    EPOCH, NOW, flush, manager_config, open, plain, produced, records_of, small, stamp, tp,
+};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_core::{BrokerEpoch, Offset, TopicId};
@@ -160,5 +162,32 @@ fn many_written_logs_close_with_a_few_syncs_and_open_without_recovery() {
         let log = manager.get(&tp("t", index)).unwrap();
         assert!(!log.recovery_report().recovered, "log {index}");
         assert_eq!(records_of(&log).len(), index as usize % 5 + 1);
+    }
+}
+
+#[test]
+fn many_tiny_logs_close_with_one_new_file_each_and_remember_their_producers() {
+    const LOGS: i32 = 100;
+    let folder = tempfile::tempdir().unwrap();
+    let storage: Arc<dyn Storage> = Arc::new(OsStorage::new());
+    let config =
+        LogManagerConfig { commit_mode: CommitMode::Threads, ..manager_config(&[folder.path().to_owned()]) };
+    for round in 0..3 {
+        let manager = LogManager::open(Arc::clone(&storage), config.clone(), NOW, &|_| small()).unwrap();
+        for log in manager.get_or_create_many(&wanted(LOGS), NOW) {
+            let log = log.unwrap();
+            assert!(!log.recovery_report().recovered);
+            // The batches of the earlier rounds are duplicates.
+            for sequence in 0..=round {
+                log.append_as_leader(&produced(NOW.as_millis(), 1, stamp(5, 0, sequence)), EPOCH, NOW)
+                    .unwrap();
+            }
+            assert_eq!(records_of(&log).len(), round as usize + 1);
+        }
+        manager.close(None).unwrap();
+        let files = storage.list(&folder.path().join("t-7")).unwrap();
+        let mut names: Vec<_> = files.into_iter().map(|entry| entry.name).collect();
+        names.sort();
+        assert_eq!(names, ["00000000000000000000.log", "leader-epoch-checkpoint", "partition.metadata"]);
     }
 }
