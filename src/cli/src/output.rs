@@ -16,6 +16,13 @@ pub fn print_line(line: &str) -> Result<(), CliError> {
     writeln!(out, "{line}").and_then(|()| out.flush()).map_err(CliError::output)
 }
 
+/// Prints lines with few system calls.
+pub fn print_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), CliError> {
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let written = lines.into_iter().try_for_each(|line| writeln!(out, "{}", line.as_ref()));
+    written.and_then(|()| out.flush()).map_err(CliError::output)
+}
+
 /// Fails if the reader of standard output has closed the pipe, as `head` does when it has enough lines. A
 /// command that waits for records must check this, because it notices the closed pipe only when it writes.
 pub fn check_reader() -> Result<(), CliError> {

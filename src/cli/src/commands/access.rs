@@ -6,7 +6,7 @@ use crate::args::{
     TokenArgs, TokenCommand,
 };
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
 use thalweg_client::{ClientError, proto};
@@ -50,7 +50,7 @@ pub async fn token(global: &Global, args: TokenArgs) -> Result<(), CliError> {
                             if token.is_login { "(login)".to_owned() } else { token.label.clone() },
                         ]
                     }));
-                    table(&rows).iter().try_for_each(|line| print_line(line))
+                    print_lines(table(&rows))
                 }
                 OutputFormat::Json => print_json(&tokens.iter().map(token_json).collect()),
             }
@@ -225,7 +225,7 @@ pub async fn role(global: &Global, args: RoleArgs) -> Result<(), CliError> {
                 OutputFormat::Text => {
                     let mut rows = vec![vec!["ROLE".to_owned(), "PRINCIPAL".to_owned()]];
                     rows.extend(members.into_iter().map(|member| vec![member.role, member.principal]));
-                    table(&rows).iter().try_for_each(|line| print_line(line))
+                    print_lines(table(&rows))
                 }
                 OutputFormat::Json => {
                     let member = |member: &proto::RoleMember| json!({"role": member.role, "principal": member.principal});
@@ -276,7 +276,7 @@ pub async fn quota(global: &Global, args: QuotaArgs) -> Result<(), CliError> {
                             limit(quota.connections),
                         ]
                     }));
-                    table(&rows).iter().try_for_each(|line| print_line(line))
+                    print_lines(table(&rows))
                 }
                 OutputFormat::Json => {
                     let limit = |limit: u64| (limit > 0).then_some(limit);

@@ -3,7 +3,7 @@
 use super::{change, connect, refused};
 use crate::args::{BrokerCommand, Global, OutputFormat};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use thalweg_client::{Admin, BrokerReport, ClientError, proto};
@@ -160,7 +160,7 @@ async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
                     own.map_or("unknown".to_owned(), |own| own.version.clone()),
                 ]);
             }
-            table(&rows).iter().try_for_each(|line| print_line(line))
+            print_lines(table(&rows))
         }
     }
 }

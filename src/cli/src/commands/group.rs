@@ -6,7 +6,7 @@ mod offsets;
 use super::connect;
 use crate::args::{Global, GroupArgs, GroupCommand, OutputFormat, StateArg};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
@@ -34,7 +34,7 @@ async fn list(global: &Global, admin: &Admin, states: &[StateArg]) -> Result<(),
             rows.extend(groups.iter().map(|group| {
                 vec![group.group_id.clone(), state_name(group.state()).to_owned(), group.members.to_string()]
             }));
-            table(&rows).iter().try_for_each(|line| print_line(line))
+            print_lines(table(&rows))
         }
         OutputFormat::Json => print_json(&Value::Array(
             groups

@@ -7,7 +7,7 @@ mod trim;
 use super::{change, connect, refused};
 use crate::args::{Global, OutputFormat, TopicArgs, TopicCommand};
 use crate::error::CliError;
-use crate::output::{comma, print_json, print_line};
+use crate::output::{comma, print_json, print_line, print_lines};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -199,7 +199,7 @@ fn settings_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
 async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
     let topics = admin.list_topics().await.map_err(|error| refused(error, None))?;
     match global.output {
-        OutputFormat::Text => topics.iter().try_for_each(|topic| print_line(&topic.name)),
+        OutputFormat::Text => print_lines(topics.iter().map(|topic| &topic.name)),
         OutputFormat::Json => {
             let topics: Vec<Value> = topics
                 .iter()
@@ -228,7 +228,7 @@ async fn describe(global: &Global, admin: &Admin, names: &[String]) -> Result<()
     // Without a leader's answer, the description is useful too.
     let offsets = tokio::time::timeout(OFFSETS_LIMIT, offsets(admin, &topics)).await.unwrap_or_default();
     match global.output {
-        OutputFormat::Text => topics.iter().try_for_each(|topic| print_line(&topic_text(topic, &offsets))),
+        OutputFormat::Text => print_lines(topics.iter().map(|topic| topic_text(topic, &offsets))),
         OutputFormat::Json => print_json(&match only {
             Some(_) => topics.first().map_or(Value::Null, |topic| with_offsets(topic_json(topic), &offsets)),
             None => topics.iter().map(|topic| with_offsets(topic_json(topic), &offsets)).collect(),

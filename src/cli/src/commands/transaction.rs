@@ -8,7 +8,7 @@ use crate::args::{
     AbortArgs, Global, OutputFormat, TransactionArgs, TransactionCommand, TransactionStateArg,
 };
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -53,7 +53,7 @@ async fn list(
                     age(listing.started_at_ms, now),
                 ]
             }));
-            table(&rows).iter().try_for_each(|line| print_line(line))
+            print_lines(table(&rows))
         }
         OutputFormat::Json => print_json(&found.iter().map(listing_json).collect()),
     }

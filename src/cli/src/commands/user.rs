@@ -7,7 +7,7 @@ use super::{client_config, connect, unconnected};
 use crate::args::{Global, LoginArgs, OutputFormat, PasswordArgs, UserArgs, UserCommand};
 use crate::error::CliError;
 use crate::logins::{Login, Logins};
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
                             vec![user.principal.clone(), age(user), user.login_count.to_string()]
                         }),
                     );
-                    table(&rows).iter().try_for_each(|line| print_line(line))
+                    print_lines(table(&rows))
                 }
                 OutputFormat::Json => print_json(&users.iter().map(user_json).collect()),
             }

@@ -8,7 +8,7 @@ use super::report::CpuMeter;
 use crate::args::{Global, OutputFormat};
 use crate::commands::{connect, refused};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use beside::{BesideData, Latencies};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
@@ -75,7 +75,7 @@ pub async fn run(global: &Global, args: &ScaleBench) -> Result<(), CliError> {
     }
     match global.output {
         OutputFormat::Json => print_json(&steps.iter().map(Step::json).collect()),
-        OutputFormat::Text => table(&rows(&steps)).iter().try_for_each(|line| print_line(line)),
+        OutputFormat::Text => print_lines(table(&rows(&steps))),
     }
 }
 
@@ -98,8 +98,10 @@ async fn create(admin: &Admin, args: &ScaleBench, names: &[String]) -> Result<(f
         })
         .collect();
     let done: Vec<(usize, Duration)> =
-        stream::iter(calls).buffered(args.callers as usize).try_collect().await?;
-    let last: Vec<_> = done.iter().rev().take(done.len().div_ceil(10)).collect();
+        stream::iter(calls).buffer_unordered(args.callers as usize).try_collect().await?;
+    // Calls that run at the same time also end together, so they count together.
+    let last: Vec<_> =
+        done.iter().rev().take(done.len().div_ceil(10).next_multiple_of(args.callers as usize)).collect();
     let before = done.len().checked_sub(last.len() + 1).map_or(Duration::ZERO, |before| done[before].1);
     let end = begun.elapsed();
     let last: usize = last.iter().map(|(count, _)| count).sum();

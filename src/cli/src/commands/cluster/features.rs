@@ -3,7 +3,7 @@
 use crate::args::{FeaturesCommand, Global, OutputFormat};
 use crate::commands::refused;
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
@@ -15,7 +15,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<FeaturesCommand
         None => {
             let described = admin.describe_features().await.map_err(request_error)?;
             match global.output {
-                OutputFormat::Text => text(&described).iter().try_for_each(|line| print_line(line)),
+                OutputFormat::Text => print_lines(text(&described)),
                 OutputFormat::Json => print_json(&as_json(&described)),
             }
         }

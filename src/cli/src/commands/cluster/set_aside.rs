@@ -3,7 +3,7 @@
 use crate::args::{Global, OutputFormat, SetAsideCommand};
 use crate::commands::refused;
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use thalweg_client::{Admin, proto};
 
@@ -14,7 +14,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
             let data = admin.list_set_aside().await.map_err(|error| refused(error, None))?;
             match global.output {
                 OutputFormat::Text if data.is_empty() => print_line("nothing was set aside"),
-                OutputFormat::Text => text(&data).iter().try_for_each(|line| print_line(line)),
+                OutputFormat::Text => print_lines(text(&data)),
                 OutputFormat::Json => print_json(&data.iter().map(as_json).collect::<Value>()),
             }
         }

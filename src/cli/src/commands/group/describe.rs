@@ -3,7 +3,7 @@
 use super::{request_error, state_name};
 use crate::args::{Global, OutputFormat};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use thalweg_client::{Admin, proto};
@@ -32,7 +32,7 @@ fn print(global: &Global, described: &[proto::GroupDescription]) -> Result<(), C
                 if index > 0 {
                     print_line("")?;
                 }
-                text(group).iter().try_for_each(|line| print_line(line))?;
+                print_lines(text(group))?;
             }
             Ok(())
         }

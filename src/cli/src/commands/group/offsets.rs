@@ -3,7 +3,7 @@
 use super::request_error;
 use crate::args::{Global, OutputFormat, ResetArgs, TopicChoice};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_line, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
 use thalweg_client::proto::reset_offsets_request::To;
@@ -23,7 +23,7 @@ pub async fn reset(global: &Global, admin: &Admin, args: ResetArgs) -> Result<()
         admin.reset_offsets(request).await.map_err(|error| request_error(error, Some(&args.group)))?;
     match global.output {
         OutputFormat::Text => {
-            rows(&results, execute).iter().try_for_each(|line| print_line(line))?;
+            print_lines(rows(&results, execute))?;
             if !execute && !results.is_empty() {
                 print_line("nothing was changed: add --execute to apply the new offsets")?;
             }

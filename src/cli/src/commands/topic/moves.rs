@@ -3,7 +3,7 @@
 use crate::args::{Global, OutputFormat};
 use crate::commands::{change, refused};
 use crate::error::CliError;
-use crate::output::{comma, print_json, print_line};
+use crate::output::{comma, print_json, print_line, print_lines};
 use serde_json::{Value, json};
 use std::time::Duration;
 use thalweg_client::{Admin, ClientError, proto};
@@ -117,7 +117,7 @@ async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(
         }
         let lines: Vec<String> = moving.iter().map(text).collect();
         if global.output == OutputFormat::Text && lines != told {
-            lines.iter().try_for_each(|line| print_line(line))?;
+            print_lines(&lines)?;
             told = lines;
         }
         if moving.iter().all(|one| !one.obstacle.is_empty()) {

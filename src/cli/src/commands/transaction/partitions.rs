@@ -4,7 +4,7 @@
 use super::{age, refused, state_name, time};
 use crate::args::{Global, OutputFormat, TopicChoice};
 use crate::error::CliError;
-use crate::output::{print_json, print_line, table};
+use crate::output::{print_json, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ pub async fn list(
     let (mut open, now) = (find(&client.admin(), &partitions).await?, now());
     open.retain(|one| one.age(now) >= open_for);
     match global.output {
-        OutputFormat::Text => table(&rows(&open, now)).iter().try_for_each(|line| print_line(line)),
+        OutputFormat::Text => print_lines(table(&rows(&open, now))),
         OutputFormat::Json => print_json(&open.iter().map(as_json).collect()),
     }
 }
