@@ -172,7 +172,7 @@ pub enum RaftFailure {
     /// from older copies.
     #[error(
         "node {node_id} has the committed entry {index}, and its group has another one: the other nodes were restored from \
-         older copies; remove this voter from the group (thalweg cluster remove-voter {node_id}) and add it again, empty, \
+         an older copy; remove this voter from the group (thalweg cluster remove-voter {node_id}) and add it again, empty, \
          under a new id"
     )]
     OtherHistory {
