@@ -19,9 +19,11 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tonic_prost::prost::Message;
 
-/// The buffer for a message of up to this many bytes is allocated as soon as the length is known. The buffer
-/// of a longer message grows as the data arrives.
+/// The buffer for a message of up to this many bytes is allocated as soon as the length is known.
 const MAX_INITIAL_BUFFER: usize = 2 * 1024 * 1024;
+/// The buffer of a longer message gets its full size when 1/32 of the message has arrived. So only that part
+/// is copied twice, and a peer cannot get much memory by naming a length.
+const PART_BEFORE_GROWTH: usize = 32;
 
 /// The messages of one request stream.
 pub struct Messages<T> {
@@ -98,14 +100,15 @@ impl<T> Messages<T> {
             self.buffer.extend_from_slice(&self.unread.split_to(missing));
             self.buffer.split().freeze()
         } else {
-            let wanted = if length <= MAX_INITIAL_BUFFER {
-                length
-            } else {
-                2 * (self.buffer.len() + self.unread.len())
-            };
-            let wanted = wanted.clamp(MAX_INITIAL_BUFFER.min(length), length);
+            let received = self.buffer.len() + self.unread.len();
+            let wanted =
+                if received >= length / PART_BEFORE_GROWTH { length } else { length.min(MAX_INITIAL_BUFFER) };
             if self.buffer.capacity() < wanted {
-                self.buffer.reserve(wanted - self.buffer.len());
+                // `reserve` can reuse the memory of the last message. But it would copy the unused part of a buffer too.
+                let arrived =
+                    if self.buffer.is_empty() { BytesMut::new() } else { std::mem::take(&mut self.buffer) };
+                self.buffer.reserve(wanted);
+                self.buffer.extend_from_slice(&arrived);
             }
             self.buffer.extend_from_slice(&self.unread);
             self.unread = Bytes::new();
@@ -271,6 +274,20 @@ mod tests {
         assert_eq!(budget.used(), 0);
         assert!(whole.next().now_or_never().is_none(), "a pause is allowed");
         assert_eq!((whole.buffer.capacity(), whole.half_received()), (0, 0), "and costs no memory");
+    }
+
+    #[tokio::test]
+    async fn the_buffer_of_a_long_message_grows_once() {
+        let bytes = framed(&[request(1, 8 << 20)]);
+        let capacity_after = |received: usize| {
+            let mut half = messages(&bytes[..received], 16 << 10, false, &ByteBudget::new(bytes.len()));
+            half.max_message_bytes = bytes.len();
+            assert!(half.next().now_or_never().is_none());
+            half.buffer.capacity()
+        };
+        assert_eq!(capacity_after(100_000), MAX_INITIAL_BUFFER);
+        assert_eq!(capacity_after(300_000), bytes.len() - PREFIX_BYTES);
+        assert_eq!(capacity_after(bytes.len() - 1), bytes.len() - PREFIX_BYTES);
     }
 
     #[tokio::test]
