@@ -2,6 +2,7 @@
 //! and shutdown.
 #![forbid(unsafe_code)]
 
+mod batch_history;
 pub mod blocking;
 pub mod clock;
 mod coalesce_writes;
@@ -21,6 +22,7 @@ pub mod supervisor;
 pub mod telemetry;
 pub mod tls;
 
+pub use batch_history::BatchHistory;
 pub use clock::SystemClock;
 pub use dial::{DialError, Dialer};
 pub use layers::deadline::RequestDeadline;

@@ -30,7 +30,7 @@ use thalweg_proto::internal::v1::coordinator_service_client::CoordinatorServiceC
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::Shutdown;
+use thalweg_runtime::{BatchHistory, Shutdown};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -207,7 +207,7 @@ impl Exchange {
         let stopping = shutdown.triggered();
         tokio::pin!(stopping);
         let mut idle_at = Instant::now() + IDLE;
-        let mut taken = Vec::new();
+        let (mut taken, mut history) = (Vec::new(), BatchHistory::default());
         loop {
             let is_idle = self.pending.is_empty() && self.waiting.is_empty();
             tokio::select! {
@@ -229,7 +229,7 @@ impl Exchange {
                         return EndReason::Idle;
                     }
                     // Let other tasks queue their calls before the message is sent.
-                    tokio::task::yield_now().await;
+                    history.yield_if_busy().await;
                     while taken.len() < MAX_CALLS_A_MESSAGE && let Ok(queued) = self.queue.try_recv() {
                         taken.push(queued);
                     }
@@ -237,6 +237,7 @@ impl Exchange {
                 }
                 permit = messages.reserve(), if !self.waiting.is_empty() => match permit {
                     Ok(permit) => if let Some(message) = self.next_message(Instant::now()) {
+                        history.sent(message.calls.len());
                         permit.send(message);
                     },
                     // The transport has closed the stream. The next answer is the reason.

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_runtime::BatchHistory;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic_prost::prost::Message as _;
@@ -28,8 +29,8 @@ pub fn serve<S>(
 where
     S: Stream<Item = Result<internal::ExchangeRequest, Status>> + Send + Unpin + 'static,
 {
-    let state =
-        Exchange { node, inbound, queue: Arc::default(), waiting: None, end: None, is_disconnected: false };
+    let (queue, history) = Default::default();
+    let state = Exchange { node, inbound, queue, history, waiting: None, end: None, is_disconnected: false };
     stream::unfold(state, |mut state| async move {
         let message = state.next().await?;
         Some((message, state))
@@ -46,6 +47,7 @@ struct Exchange<S> {
     node: Arc<Node>,
     inbound: S,
     queue: Arc<ReplyQueue>,
+    history: BatchHistory,
     waiting: Option<WaitingMessage>,
     // If set, no more calls are read, and the stream ends with this result once all calls are answered.
     // `Some(None)`: the stream has ended.
@@ -62,6 +64,7 @@ where
         loop {
             let replies = self.queue.take();
             if !replies.is_empty() {
+                self.history.sent(replies.len());
                 return Some(Ok(internal::ExchangeResponse { replies }));
             }
             if let Some(end) = &mut self.end
@@ -74,7 +77,7 @@ where
                 biased;
                 // Yield first: other shards may be about to reply, and their replies then go into the same
                 // message.
-                () = self.queue.wait() => tokio::task::yield_now().await,
+                () = self.queue.wait() => self.history.yield_if_busy().await,
                 () = self.node.shutdown.triggered(), if self.end.is_none() => {
                     let message = "the coordinator is stopping; its shards go to others";
                     let error = ApiError::new(thalweg_core::ErrorCode::ShuttingDown, message);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use thalweg_core::{BrokerId, ErrorCode, PartitionId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
+use thalweg_runtime::BatchHistory;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Request;
@@ -29,7 +30,7 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
     let mut queues = MarkerQueues::new(Pauses { first: intervals.retry_first, most: intervals.retry_most });
     let mut metadata = node.metadata.watch();
     let mut answers = FuturesUnordered::new();
-    let mut taken = Vec::with_capacity(MAX_ORDERS_AT_ONCE);
+    let (mut taken, mut history) = (Vec::with_capacity(MAX_ORDERS_AT_ONCE), BatchHistory::default());
     loop {
         let is_owned = |shard, epoch| node.transactions.is_open(shard, epoch);
         for request in queues.next_requests(node.now().mono, is_owned) {
@@ -46,10 +47,11 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
                     return;
                 }
                 // Other shards may be about to order markers too. They then go into the same requests.
-                tokio::task::yield_now().await;
+                history.yield_if_busy().await;
                 while taken.len() < MAX_ORDERS_AT_ONCE && let Ok(order) = orders.try_recv() {
                     taken.push(order);
                 }
+                history.sent(taken.len());
                 let (image, now) = (node.metadata.snapshot(), node.now().mono);
                 taken.drain(..).flat_map(|order| queues.add(order, &image, now)).collect()
             }

@@ -20,7 +20,7 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::append_response::Outcome;
 use thalweg_proto::internal::v1::group_log_service_client::GroupLogServiceClient;
-use thalweg_runtime::Shutdown;
+use thalweg_runtime::{BatchHistory, Shutdown};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -166,16 +166,21 @@ fn stream_error(status: &Status) -> StreamError {
     }
 }
 
-/// Yields once before taking requests, so that requests of several writers go into one message.
+/// Under load, yields once before taking requests, so that requests of several writers go into one message.
 fn coalesce<T>(mut queued: mpsc::UnboundedReceiver<T>) -> impl Stream<Item = T> {
-    let mut has_waited = false;
+    let (mut has_waited, mut taken, mut history) = (false, 0, BatchHistory::default());
     poll_fn(move |context| {
-        if std::mem::take(&mut has_waited) {
+        if std::mem::take(&mut has_waited) && history.is_busy() {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
         let polled = queued.poll_recv(context);
         has_waited = polled.is_pending();
+        if has_waited {
+            history.sent(std::mem::take(&mut taken));
+        } else {
+            taken += 1;
+        }
         polled
     })
 }
