@@ -269,7 +269,7 @@ pub struct TransactionsBench {
     /// Duration of each measurement, in seconds
     #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 5.0)]
     pub seconds: f64,
-    /// How often the measurements with and without transactions alternate
+    /// How often the measurements with and without transactions are repeated
     #[arg(long, env = "THALWEG_ROUNDS", value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
     /// Replication factor of the new topics

@@ -9,7 +9,7 @@ use crate::args::{Global, OutputFormat};
 use crate::commands::{connect, refused};
 use crate::error::CliError;
 use crate::output::{print_json, print_line, print_lines, table};
-use beside::{BesideData, Latencies};
+use beside::{BesideData, Latencies, P99};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -160,13 +160,17 @@ impl Step {
             "created_per_second": self.created.0,
             "created_per_second_at_the_end": self.created.1,
             "deleted_per_second": self.deleted,
-            "produce_p99_us": self.produce.alone,
-            "produce_p99_us_while_topics_are_created": self.produce.beside_creation,
+            "produce_p99_us": self.produce.creation.alone,
+            "produce_p99_us_while_topics_are_created": self.produce.creation.beside,
+            "produce_p99_ratio_while_topics_are_created": self.produce.creation.ratio(),
             "created_per_second_one_by_one": self.produce.created,
-            "produce_p99_us_beside_a_reader": data.map(|data| data.reader),
+            "produce_p99_us_beside_a_reader": data.map(|data| data.reader.beside),
+            "produce_p99_ratio_beside_a_reader": data.map(|data| data.reader.ratio()),
             "reader_mb_per_second": data.map(|data| data.read / 1e6),
-            "produce_p99_us_while_segments_are_deleted": data.map(|data| data.deletion),
-            "produce_p99_us_beside_compaction": data.map(|data| data.compaction),
+            "produce_p99_us_while_segments_are_deleted": data.map(|data| data.deletion.beside),
+            "produce_p99_ratio_while_segments_are_deleted": data.map(|data| data.deletion.ratio()),
+            "produce_p99_us_beside_compaction": data.map(|data| data.compaction.beside),
+            "produce_p99_ratio_beside_compaction": data.map(|data| data.compaction.ratio()),
             "list_ms": self.list.as_secs_f64() * 1e3,
             "health_ms": self.health.as_secs_f64() * 1e3,
             "metrics_ms": self.metrics.map(|took| took.as_secs_f64() * 1e3),
@@ -182,23 +186,22 @@ fn rows(steps: &[Step]) -> Vec<Vec<String>> {
         std::iter::once(name.to_owned()).chain(figures).collect::<Vec<_>>()
     };
     let millis = |took: Duration| format!("{:.1}", took.as_secs_f64() * 1e3);
-    let beside = |name: &str, figure: fn(&BesideData) -> f64| {
-        row(name, &|step| {
-            step.produce.beside_data.as_ref().map_or("-".to_owned(), |data| format!("{:.2}", figure(data)))
-        })
+    let beside = |name: &str, figure: &dyn Fn(&BesideData) -> String| {
+        row(name, &|step| step.produce.beside_data.as_ref().map_or("-".to_owned(), figure))
     };
+    let p99 = |p99: P99| format!("{:.2} ({:.2}x)", p99.beside / 1e3, p99.ratio());
     vec![
         row("topics", &|step| step.topics.to_string()),
         row("created per second", &|step| format!("{:.0}", step.created.0)),
         row("  the last tenth", &|step| format!("{:.0}", step.created.1)),
         row("deleted per second", &|step| step.deleted.map_or("-".to_owned(), |rate| format!("{rate:.0}"))),
-        row("produce p99, ms", &|step| format!("{:.2}", step.produce.alone / 1e3)),
-        row("  while topics are created", &|step| format!("{:.2}", step.produce.beside_creation / 1e3)),
+        row("produce p99, ms", &|step| format!("{:.2}", step.produce.creation.alone / 1e3)),
+        row("  while topics are created", &|step| p99(step.produce.creation)),
         row("    one by one, per second", &|step| format!("{:.0}", step.produce.created)),
-        beside("  beside a reader", |data| data.reader / 1e3),
-        beside("    which reads GB/s", |data| data.read / 1e9),
-        beside("  while segments are deleted", |data| data.deletion / 1e3),
-        beside("  beside compaction", |data| data.compaction / 1e3),
+        beside("  beside a reader", &|data| p99(data.reader)),
+        beside("    which reads GB/s", &|data| format!("{:.2}", data.read / 1e9)),
+        beside("  while segments are deleted", &|data| p99(data.deletion)),
+        beside("  beside compaction", &|data| p99(data.compaction)),
         row("topic list, ms", &|step| millis(step.list)),
         row("cluster health, ms", &|step| millis(step.health)),
         row("metrics, ms", &|step| step.metrics.map_or("-".to_owned(), millis)),

@@ -22,23 +22,38 @@ const COMPACTS_WITHIN: Duration = Duration::from_secs(300);
 /// Time between two looks at the compacted topic.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// The 99th percentiles of a write with acks=all, in microseconds.
-pub(super) struct Latencies {
+/// The 99th percentile of a write with acks=all, in microseconds.
+#[derive(Clone, Copy)]
+pub(super) struct P99 {
+    /// Without other work. It is measured just before each case, because the speed of a disk changes.
     pub(super) alone: f64,
-    pub(super) beside_creation: f64,
+    /// Beside the other work.
+    pub(super) beside: f64,
+}
+
+impl P99 {
+    /// By which factor the other work slows the producer.
+    pub(super) fn ratio(self) -> f64 {
+        self.beside / self.alone.max(f64::MIN_POSITIVE)
+    }
+}
+
+/// The latencies beside all kinds of work.
+pub(super) struct Latencies {
+    pub(super) creation: P99,
     /// Topics per second that one caller created one by one meanwhile.
     pub(super) created: f64,
     /// `None` with `--data 0`.
     pub(super) beside_data: Option<BesideData>,
 }
 
-/// The 99th percentiles beside work on stored data, in microseconds.
+/// The latencies beside work on stored data.
 pub(super) struct BesideData {
-    pub(super) reader: f64,
+    pub(super) reader: P99,
     /// Bytes per second that the reader got meanwhile.
     pub(super) read: f64,
-    pub(super) deletion: f64,
-    pub(super) compaction: f64,
+    pub(super) deletion: P99,
+    pub(super) compaction: P99,
 }
 
 /// A producer that sends 1,000 records a second, one at a time.
@@ -51,8 +66,7 @@ struct Probe<'a> {
 /// Runs all measurements. The names of the topics that are created meanwhile begin with `prefix`.
 pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) -> Result<Latencies, CliError> {
     let probe = Probe { client, args, topic: BenchTopic::open(client, &common(args, &[])).await? };
-    let alone = probe.p99().await?;
-    let (beside_creation, created) = probe.beside_creation(prefix).await?;
+    let (creation, created) = probe.beside_creation(prefix).await?;
     let mut beside_data = None;
     if args.data > 0 {
         let (reader, read) = probe.beside_reader().await?;
@@ -60,7 +74,7 @@ pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) ->
         beside_data = Some(BesideData { reader, read, deletion, compaction });
     }
     probe.topic.close().await?;
-    Ok(Latencies { alone, beside_creation, created, beside_data })
+    Ok(Latencies { creation, created, beside_data })
 }
 
 impl Probe<'_> {
@@ -78,7 +92,8 @@ impl Probe<'_> {
     }
 
     /// Also returns the topics per second.
-    async fn beside_creation(&self, prefix: &str) -> Result<(f64, f64), CliError> {
+    async fn beside_creation(&self, prefix: &str) -> Result<(P99, f64), CliError> {
+        let alone = self.p99().await?;
         let (admin, begun, mut names) = (self.client.admin(), Instant::now(), Vec::new());
         let is_measured = AtomicBool::new(false);
         let probe = async {
@@ -94,15 +109,16 @@ impl Probe<'_> {
             }
             Ok(())
         };
-        let (p99, ()) = tokio::try_join!(probe, create)?;
+        let (beside, ()) = tokio::try_join!(probe, create)?;
         let took = begun.elapsed();
         delete(&admin, self.args, &names).await?;
-        Ok((p99, names.len() as f64 / took.as_secs_f64()))
+        Ok((P99 { alone, beside }, names.len() as f64 / took.as_secs_f64()))
     }
 
     /// Also returns the bytes per second of the reader.
-    async fn beside_reader(&self) -> Result<(f64, f64), CliError> {
+    async fn beside_reader(&self) -> Result<(P99, f64), CliError> {
         let (topic, records) = self.filled(&[], self.args.data).await?;
+        let alone = self.p99().await?;
         let args = FetchBench {
             common: common(self.args, &[]),
             acks: Acks::All,
@@ -122,31 +138,32 @@ impl Probe<'_> {
             })?;
             Ok::<_, CliError>((topic, report.bytes as f64 / report.usage.seconds))
         });
-        let p99 = self.p99().await?;
+        let beside = self.p99().await?;
         let (topic, read) = reader
             .await
             .map_err(|error| CliError::failed(format_args!("the reader panicked: {error}")))??;
         topic.close().await?;
-        Ok((p99, read))
+        Ok((P99 { alone, beside }, read))
     }
 
     /// Retention runs only every few minutes, so this deletes the records by a call. Both delete segments in the same way.
-    async fn beside_deletion(&self) -> Result<f64, CliError> {
+    async fn beside_deletion(&self) -> Result<P99, CliError> {
         let (topic, _) = self.filled(&["segment.bytes=1048576"], self.args.data / 8 * 3).await?;
-        let admin = self.client.admin();
-        let (p99, deleted) =
+        let (admin, alone) = (self.client.admin(), self.p99().await?);
+        let (beside, deleted) =
             tokio::join!(self.p99(), admin.delete_records(&topic.name, PARTITION, Offset::NONE));
         deleted.map_err(CliError::failed)?;
         topic.close().await?;
-        p99
+        Ok(P99 { alone, beside: beside? })
     }
 
     /// Begins when the first of many segments is compacted.
-    async fn beside_compaction(&self) -> Result<f64, CliError> {
+    async fn beside_compaction(&self) -> Result<P99, CliError> {
         let bytes = self.args.data / 2;
         let segments = format!("segment.bytes={}", (bytes / 32).clamp(1 << 20, 1 << 30));
         // At least one segment must be closed.
         let (topic, _) = self.filled(&[&segments], bytes.max(2 << 20)).await?;
+        let alone = self.p99().await?;
         let compact = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
         self.client
             .admin()
@@ -160,9 +177,9 @@ impl Probe<'_> {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        let p99 = self.p99().await?;
+        let beside = self.p99().await?;
         topic.close().await?;
-        Ok(p99)
+        Ok(P99 { alone, beside })
     }
 
     /// The offset of the first record that a topic still has.

@@ -19,6 +19,10 @@ use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 
 /// Time between two commits of the throughput measurement.
 const COMMIT_EVERY: Duration = Duration::from_millis(100);
+/// The two sides of a comparison take turns of this many seconds, because the speed of a machine changes.
+const TURN_SECONDS: f64 = 1.0;
+/// The same for reading, which has no writes in flight at the end of a turn.
+const READ_TURN_SECONDS: f64 = 0.25;
 /// Number of records between two checks of the time.
 const CLOCK_EVERY: u64 = 256;
 /// Number of producers that share their connections.
@@ -80,19 +84,20 @@ impl Suite<'_> {
         let mut transactional = start(&self.client, "throughput").await?;
         let admin = self.client.admin();
         let meter = CpuMeter::start(&admin).await?;
-        let (mut sides, time) = (Sides::default(), Duration::from_secs_f64(self.seconds));
-        for _ in 0..rounds {
-            let begun = Instant::now();
-            sides.plain.records += send_for(Sender::Producer(&producer), record, time).await?;
-            producer.flush().await.map_err(CliError::failed)?;
-            sides.plain.seconds += begun.elapsed().as_secs_f64();
-
+        let (mut sides, (time, turns)) = (Sides::default(), turns(self.seconds, rounds, TURN_SECONDS));
+        for is_plain in turns {
+            if is_plain {
+                let begun = Instant::now();
+                sides.plain.records += send_for(Sender::Producer(&producer), record, time).await?;
+                producer.flush().await.map_err(CliError::failed)?;
+                sides.plain.seconds += begun.elapsed().as_secs_f64();
+                continue;
+            }
             let begun = Instant::now();
             while begun.elapsed() < time {
                 let mut transaction = transactional.begin().await.map_err(CliError::failed)?;
-                let left = COMMIT_EVERY.min(time.saturating_sub(begun.elapsed()));
                 sides.transactional.records +=
-                    send_for(Sender::Transaction(&transaction), record, left).await?;
+                    send_for(Sender::Transaction(&transaction), record, COMMIT_EVERY).await?;
                 let sent = Instant::now();
                 transaction.commit().await.map_err(CliError::failed)?;
                 sides.transactional.commits.add(sent.elapsed());
@@ -137,20 +142,20 @@ impl Suite<'_> {
         let admin = self.client.admin();
         let meter = CpuMeter::start(&admin).await?;
         let (mut plain, mut samples, mut records) = (Samples::default(), Samples::default(), 0);
-        for _ in 0..rounds {
-            let round = Instant::now();
-            while round.elapsed().as_secs_f64() < self.seconds {
+        let (time, turns) = turns(self.seconds, rounds, TURN_SECONDS);
+        for is_plain in turns {
+            let turn = Instant::now();
+            while turn.elapsed() < time {
                 let begun = Instant::now();
-                let delivery = producer.send(record).await.map_err(CliError::failed)?;
-                delivery.await.map_err(CliError::failed)?;
-                plain.add(begun.elapsed());
-            }
-            let round = Instant::now();
-            while round.elapsed().as_secs_f64() < self.seconds {
-                let begun = Instant::now();
-                commit_one(&mut transactional, record).await?;
-                samples.add(begun.elapsed());
-                records += 1;
+                if is_plain {
+                    let delivery = producer.send(record).await.map_err(CliError::failed)?;
+                    delivery.await.map_err(CliError::failed)?;
+                    plain.add(begun.elapsed());
+                } else {
+                    commit_one(&mut transactional, record).await?;
+                    samples.add(begun.elapsed());
+                    records += 1;
+                }
             }
         }
         let usage = meter.stop().await?;
@@ -240,7 +245,8 @@ impl Suite<'_> {
     /// Reads the same committed transactions with and without isolation.
     async fn isolation(&mut self, rounds: u32) -> Result<(), CliError> {
         let mut common = self.common(1024, true);
-        common.seconds = Some(self.seconds / f64::from(rounds));
+        let (time, turns) = turns(self.seconds, rounds, READ_TURN_SECONDS);
+        common.seconds = Some(time.as_secs_f64());
         let topic = self.ready_topic(&common).await?;
         let available = self.fill(&common, &topic).await?;
         let mut args = FetchBench {
@@ -256,16 +262,16 @@ impl Suite<'_> {
         fetch::read(&self.client, &args, &topic, available).await?;
         let mut sides = Sides::default();
         let mut last = None;
-        for _ in 0..rounds {
-            args.isolation = IsolationArg::ReadUncommitted;
+        for is_plain in turns {
+            args.isolation =
+                if is_plain { IsolationArg::ReadUncommitted } else { IsolationArg::ReadCommitted };
             let report = fetch::read(&self.client, &args, &topic, available).await?;
-            sides.plain.records += report.records;
-            sides.plain.seconds += report.usage.seconds;
-            args.isolation = IsolationArg::ReadCommitted;
-            let report = fetch::read(&self.client, &args, &topic, available).await?;
-            sides.transactional.records += report.records;
-            sides.transactional.seconds += report.usage.seconds;
-            last = Some(report);
+            let side = if is_plain { &mut sides.plain } else { &mut sides.transactional };
+            side.records += report.records;
+            side.seconds += report.usage.seconds;
+            if !is_plain {
+                last = Some(report);
+            }
         }
         topic.close().await?;
         let Some(mut report) = last else { return Ok(()) };
@@ -308,6 +314,15 @@ impl Suite<'_> {
         producer.close().await.map_err(CliError::failed)?;
         Ok(topic)
     }
+}
+
+/// Divides `rounds` measurements of `seconds` for each side into turns of at most `most` seconds. Returns the time of a
+/// turn, and for each turn whether it is the side without transactions. The order within each pair alternates, so that a machine that
+/// becomes slower favours neither.
+fn turns(seconds: f64, rounds: u32, most: f64) -> (Duration, impl Iterator<Item = bool>) {
+    let parts = (seconds / most).ceil().max(1.0);
+    let pairs = 0..u64::from(rounds).saturating_mul(parts as u64);
+    (Duration::from_secs_f64(seconds / parts), pairs.flat_map(|pair| [pair % 2 == 0, pair % 2 == 1]))
 }
 
 /// Takes the records of a measurement.
