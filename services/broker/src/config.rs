@@ -300,6 +300,9 @@ pub struct BrokerIntervals {
     /// How long a shutdown waits for the acks of appended requests before it refuses them. Default 3 s. Must
     /// be shorter than the server's drain deadline.
     pub answer_grace: Duration,
+    /// If a stream commits a transaction within this time after the previous one, its markers wait up to this time for the
+    /// next transaction, and are replicated with its records. Default 5 ms.
+    pub marker_delay: Duration,
     /// How long a shutdown waits for calls and streams to end, and then again for the logs to close. Default
     /// 20 s.
     pub shutdown: Duration,
@@ -328,6 +331,7 @@ impl Default for BrokerIntervals {
             retry_most: Duration::from_secs(1),
             controlled_shutdown: Duration::from_secs(2),
             answer_grace: Duration::from_secs(3),
+            marker_delay: Duration::from_millis(5),
             shutdown: Duration::from_secs(20),
             metadata_wait: Duration::from_secs(30),
             start: Duration::from_secs(60),

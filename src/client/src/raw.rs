@@ -36,6 +36,8 @@ pub(crate) struct ProduceLink {
     pub(crate) max_in_flight_bytes: usize,
     /// The largest request, in bytes.
     pub(crate) max_request_bytes: usize,
+    /// Whether transactions can be committed on the stream.
+    pub(crate) accepts_commits: bool,
 }
 
 /// A `ProduceStream` to the leader of one partition, for benchmarks and for programs that encode batches
@@ -191,6 +193,7 @@ impl ProduceLink {
             answers,
             max_in_flight_bytes: bytes(limits.max_in_flight_bytes),
             max_request_bytes: bytes(limits.max_request_bytes),
+            accepts_commits: limits.accepts_commits,
         })
     }
 }

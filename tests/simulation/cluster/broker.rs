@@ -129,6 +129,8 @@ impl BrokerNode {
             oidc: None,
             admin_token: Some(SecretHash::of(ADMIN_TOKEN)),
         };
+        // Messages take much longer than in a real network.
+        config.intervals.marker_delay = Duration::from_millis(400);
         config.advertise = Some(format!("{}:{PUBLIC_PORT}", self.name));
         config.internal_advertise = Some(format!("{}:{INTERNAL_PORT}", self.name));
         let port = async |number| {

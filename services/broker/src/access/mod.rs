@@ -31,5 +31,6 @@ pub use fetch_stream::check_assignments;
 pub use guarded::Guarded;
 pub use layer::Authenticated;
 pub use passwords::{Passwords, wrong as wrong_password};
+pub use requests::CheckedRequest;
 pub use rights::Access;
 pub use subscribe::check_member;

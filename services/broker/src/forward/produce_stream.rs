@@ -17,6 +17,7 @@ use crate::byte_budget::Charge;
 use crate::node::Node;
 use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
+use crate::produce::stream_commit::too_early;
 use crate::produce::{stream as own, weight};
 use crate::stopping::Stopping;
 use crate::trace;
@@ -38,7 +39,7 @@ pub fn serve<S>(node: Arc<Node>, access: Access, mut inbound: S) -> impl Stream<
 where
     S: Stream<Item = Inbound> + Send + Unpin + 'static,
 {
-    let opened = stream::iter([Ok(opened(&node))]);
+    let opened = stream::iter([Ok(own::opened(&node))]);
     let choosing = async move {
         let mut stopping = node.stopping();
         let first = tokio::select! {
@@ -46,7 +47,8 @@ where
             () = stopping.wait() => None,
             first = inbound.next() => first,
         };
-        let any = matches!(&first, Some(Ok(request)) if request.produce.as_ref().is_some_and(is_any));
+        // A commit names no routing, so the default applies.
+        let any = matches!(&first, Some(Ok(request)) if request.commit.is_some() || request.produce.as_ref().is_some_and(is_any));
         let inbound = stream::iter(first).chain(inbound);
         if any {
             let state = Forwarding::new(node, access, inbound);
@@ -64,15 +66,6 @@ where
 
 fn is_any(request: &v1::ProduceRequest) -> bool {
     v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly)
-}
-
-fn opened(node: &Node) -> v1::ProduceStreamResponse {
-    let limits = &node.config.limits;
-    let opened = v1::ProduceStreamOpened {
-        max_in_flight_bytes: limits.stream_in_flight_bytes as u64,
-        max_request_bytes: limits.max_request_bytes as u64,
-    };
-    v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
 }
 
 type Key = (String, i32);
@@ -257,7 +250,11 @@ where
         {
             produce.routing = v1::Routing::AnyBroker as i32;
         }
-        let local = request.produce.as_ref().is_none_or(|produce| is_local(&self.node, produce));
+        if request.commit.is_some() && !self.pending.is_empty() {
+            return self.refuse(request.correlation_id, too_early());
+        }
+        let local = request.commit.is_some()
+            || request.produce.as_ref().is_none_or(|produce| is_local(&self.node, produce));
         match (&mut self.local, local) {
             (None, true) if self.pending.is_empty() => {
                 let opened = LocalStream::open(&self.node, self.access.clone());
@@ -276,6 +273,18 @@ where
                 self.held = Some(request);
             }
         }
+    }
+
+    /// Answers a request with an error, after the open requests.
+    fn refuse(&mut self, correlation_id: u64, error: ApiError) {
+        self.pending.push_back(PendingRequest {
+            correlation_id,
+            without_acks: false,
+            answers: vec![(-1, Some(Err(error)))],
+            places: Vec::new(),
+            unanswered: 0,
+            charge: self.node.in_flight.charge(0),
+        });
     }
 
     fn forward(&mut self, request: v1::ProduceStreamRequest) {
@@ -392,14 +401,7 @@ where
                 }
                 continue;
             }
-            let outcome = match merged {
-                Ok(response) => v1::produce_stream_ack::Outcome::Response(response),
-                Err(error) => v1::produce_stream_ack::Outcome::Error(error.to_proto()),
-            };
-            let ack = v1::ProduceStreamAck { correlation_id: entry.correlation_id, outcome: Some(outcome) };
-            return Some(v1::ProduceStreamResponse {
-                event: Some(v1::produce_stream_response::Event::Ack(ack)),
-            });
+            return Some(own::ack(entry.correlation_id, merged));
         }
     }
 }

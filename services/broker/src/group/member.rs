@@ -81,7 +81,7 @@ impl CommitKind<'_> {
             let message = "the cluster has no coordinator for groups yet; retry";
             ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
         })?;
-        join(node, caller, transaction, [(shard.topic.as_str(), shard.partition.get())]).await
+        join(node, caller, transaction, [(shard.topic.as_str(), shard.partition.get())]).await.map(drop)
     }
 
     async fn commit(

@@ -20,6 +20,7 @@ use futures_util::stream::FuturesUnordered;
 use opentelemetry::trace::SpanContext;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use thalweg_partition::append::Write;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -47,8 +48,9 @@ pub struct Waiting {
 /// The end of a call to the coordinator.
 #[derive(Debug)]
 pub enum Answered {
-    /// These partitions have joined the transaction, or the coordinator has refused them.
-    Joined(Transaction, Vec<Key>, Result<(), ApiError>),
+    /// These partitions have joined the transaction, or the coordinator has refused them. With the markers of the
+    /// previous transaction that were appended.
+    Joined(Transaction, Vec<Key>, Result<Vec<Write>, ApiError>),
     /// Why the request with this number was refused.
     Explained(u64, ApiError),
 }

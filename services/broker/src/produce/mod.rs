@@ -7,6 +7,7 @@ mod join_queue;
 pub mod records;
 pub mod request;
 pub mod stream;
+pub mod stream_commit;
 mod transactional;
 pub mod unary;
 

@@ -7,13 +7,15 @@
 //!      └── not read while `pending` or the broker's byte budget is full ──┘   (HTTP/2 flow control stops the sender)
 //! ```
 //! The first requests of a transaction are appended later, when their partitions have joined it: see
-//! [`join_queue`](super::join_queue).
+//! [`join_queue`](super::join_queue). For commits, see [`stream_commit`](super::stream_commit).
 
 use super::fence::Writer;
 use super::join_queue::{Answered, JoinQueue, Key, Waiting};
 use super::request::{Acks, DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
+use super::stream_commit::{StreamCommits, too_early};
 use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, timed_out, weight, yield_to_transport};
+use crate::access::Access;
 use crate::byte_budget::Charge;
 use crate::node::Node;
 use crate::stopping::Stopping;
@@ -74,6 +76,7 @@ struct ProduceStream<S> {
     stage: Stage,
     appender: Appender,
     joins: JoinQueue,
+    commits: StreamCommits,
     // A request without a transaction that waits until earlier requests for its partition are appended.
     held: Option<v1::ProduceStreamRequest>,
     pending: VecDeque<Pending>,
@@ -97,11 +100,16 @@ where
 {
     fn new(node: Arc<Node>, inbound: S, writer: Writer) -> Self {
         let waiter = Waiter::new();
+        let access = match &writer {
+            Writer::Client(access) => access.clone(),
+            Writer::Coordinator(_) => Access::Unlimited,
+        };
         ProduceStream {
             inbound,
             stage: Stage::New,
             appender: Appender::new(writer),
             joins: JoinQueue::default(),
+            commits: StreamCommits::new(access),
             held: None,
             pending: VecDeque::new(),
             first_number: 0,
@@ -121,7 +129,7 @@ where
     async fn next(&mut self) -> Option<Result<v1::ProduceStreamResponse, Status>> {
         if matches!(self.stage, Stage::New) {
             self.stage = Stage::Open;
-            return Some(Ok(self.opened()));
+            return Some(Ok(opened(&self.node)));
         }
         if self.unflushed_bytes >= FLUSH_ACKS_AFTER_BYTES {
             self.unflushed_bytes = 0;
@@ -145,17 +153,20 @@ where
                     stage => self.stage = stage,
                 }
             }
-            self.step().await;
+            if let Some(answer) = self.step().await {
+                return Some(Ok(answer));
+            }
         }
     }
 
-    /// Waits for the next event and handles it.
-    async fn step(&mut self) {
+    /// Waits for the next event and handles it. Returns the answer to a commit.
+    async fn step(&mut self) -> Option<v1::ProduceStreamResponse> {
         let waiting = !self.pending.is_empty();
         let open = matches!(self.stage, Stage::Open);
         let limits = &self.node.config.limits;
         let wanted = open
             && self.held.is_none()
+            && !self.commits.is_running()
             && self.pending.len() < limits.stream_in_flight_requests
             && self.pending_bytes < limits.stream_in_flight_bytes;
         let room = self.node.in_flight.has_room();
@@ -172,12 +183,15 @@ where
                 self.slot.acknowledge();
             }
             () = self.timer.as_mut(), if waiting && self.timer_at.is_some() => self.timer_at = None,
+            // If the broker stops meanwhile, the stream ends without the answer, and the client repeats the commit.
+            answer = self.commits.answered(), if self.commits.is_running() => return Some(answer),
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
             message = self.inbound.next(), if wanted && room => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
             () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.node),
             () = self.node.in_flight.room(), if wanted && !room => {}
         }
+        None
     }
 
     fn handle_message(&mut self, message: Option<Result<v1::ProduceStreamRequest, Status>>) {
@@ -191,6 +205,16 @@ where
     fn handle_request(&mut self, request: v1::ProduceStreamRequest) {
         let caller = trace::of_stream(self.node.engine.replicas.tracing(), &request);
         let correlation_id = request.correlation_id;
+        if let Some(commit) = request.commit {
+            let begun = match request.produce.is_none() && self.pending.is_empty() {
+                true => self.commits.begin(&self.node, correlation_id, commit, caller),
+                false => Err(too_early()),
+            };
+            if let Err(error) = begun {
+                self.push(correlation_id, Err(error), 0);
+            }
+            return;
+        }
         let Some(produce) = request.produce else {
             self.push(correlation_id, Err(ApiError::invalid("produce", "name what to write")), 0);
             return;
@@ -250,7 +274,10 @@ where
 
     fn handle_answered(&mut self, answered: Answered) {
         let (transaction, keys, outcome) = match answered {
-            Answered::Joined(transaction, keys, outcome) => (transaction, keys, outcome),
+            Answered::Joined(transaction, keys, outcome) => {
+                let outcome = outcome.map(|markers| self.commits.joined(&transaction, keys.len(), markers));
+                (transaction, keys, outcome)
+            }
             Answered::Explained(number, error) => return self.finish(number, Err(error)),
         };
         for key in &keys {
@@ -346,15 +373,6 @@ where
         Some(ack(head.correlation_id, answer))
     }
 
-    fn opened(&self) -> v1::ProduceStreamResponse {
-        let limits = &self.node.config.limits;
-        let opened = v1::ProduceStreamOpened {
-            max_in_flight_bytes: limits.stream_in_flight_bytes as u64,
-            max_request_bytes: limits.max_request_bytes as u64,
-        };
-        v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
-    }
-
     fn inbound_failed(&self, status: Status) -> Status {
         // The transport reports a message above the size limit with this code.
         if status.code() != Code::OutOfRange {
@@ -367,17 +385,29 @@ where
     }
 }
 
+/// The first message of a stream.
+pub fn opened(node: &Node) -> v1::ProduceStreamResponse {
+    let limits = &node.config.limits;
+    let opened = v1::ProduceStreamOpened {
+        max_in_flight_bytes: limits.stream_in_flight_bytes as u64,
+        max_request_bytes: limits.max_request_bytes as u64,
+        accepts_commits: true,
+    };
+    v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
+}
+
 /// The error for a request whose partition has not joined the transaction in time.
 fn not_joined() -> ApiError {
     let message = "the transaction's coordinator did not answer in time; nothing was appended; retry";
     ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
 }
 
-fn ack(correlation_id: u64, answer: Result<v1::ProduceResponse, ApiError>) -> v1::ProduceStreamResponse {
+/// The answer to a write.
+pub fn ack(correlation_id: u64, answer: Result<v1::ProduceResponse, ApiError>) -> v1::ProduceStreamResponse {
     let outcome = match answer {
         Ok(response) => v1::produce_stream_ack::Outcome::Response(response),
         Err(error) => v1::produce_stream_ack::Outcome::Error(error.to_proto()),
     };
-    let ack = v1::ProduceStreamAck { correlation_id, outcome: Some(outcome) };
+    let ack = v1::ProduceStreamAck { correlation_id, outcome: Some(outcome), next_transaction: None };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Ack(ack)) }
 }

@@ -31,7 +31,7 @@ impl TransactionService for Transaction {
         request: Request<v1::EndTransactionRequest>,
     ) -> Result<Response<v1::EndTransactionResponse>, Status> {
         let caller = caller(&request).with_timeout(produce::request::DEFAULT_TIMEOUT);
-        Ok(Response::new(transaction::end(&self.node, &caller, request.into_inner()).await?))
+        Ok(Response::new(transaction::end(&self.node, &caller, request.into_inner(), None).await?))
     }
 
     async fn list_transactions(

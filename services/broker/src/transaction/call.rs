@@ -47,11 +47,12 @@ pub async fn join(
     }
 }
 
-/// Serves EndTransaction.
+/// Commits or aborts a transaction.
 pub async fn end(
     node: &Node,
     caller: &Caller,
     request: v1::EndTransactionRequest,
+    leader_markers: Option<internal::LeaderMarkers>,
 ) -> Result<v1::EndTransactionResponse, ApiError> {
     let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
     check::producer(request.producer_id, request.producer_epoch)?;
@@ -64,7 +65,8 @@ pub async fn end(
         true => fresh_producer_id(node, caller.until()).await?.get(),
         false => -1,
     };
-    let call = Call::EndTransaction(internal::EndTransaction { request: Some(request), fresh_producer_id });
+    let call = internal::EndTransaction { request: Some(request), fresh_producer_id, leader_markers };
+    let call = Call::EndTransaction(call);
     match ask(node, caller, Subject::Transaction(&id), call, Repeat::Safe).await? {
         (Reply::EndTransaction(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),

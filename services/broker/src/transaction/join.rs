@@ -7,6 +7,7 @@ use crate::node::Node;
 use std::collections::BTreeMap;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_partition::append::Write;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
@@ -22,7 +23,7 @@ pub struct Transaction {
 }
 
 /// Adds these partitions to the transaction. Returns when that is durable, so that the coordinator ends the
-/// transaction there too.
+/// transaction there too. Returns the markers of the previous transaction that it has appended.
 ///
 /// Errors: `CONCURRENT_TRANSACTIONS` if the previous transaction is not complete at the caller's deadline;
 /// `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT` or `TRANSACTION_ABORTED` if the transaction has ended.
@@ -31,7 +32,7 @@ pub async fn join(
     caller: &Caller,
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
-) -> Result<(), ApiError> {
+) -> Result<Vec<Write>, ApiError> {
     let metadata_version = node.engine.metadata.image().version().get();
     let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
@@ -50,18 +51,22 @@ pub async fn join(
         topics: topics.into_iter().map(topic).collect(),
         metadata_version,
     };
+    let mut written = Vec::new();
     if let Some(previous) = call::join(node, caller, &transaction.id, request).await? {
         for (index, (topic, partition)) in partitions.into_iter().enumerate() {
             if index % MARKERS_A_TURN == MARKERS_A_TURN - 1 {
                 tokio::task::yield_now().await;
             }
             // The coordinator writes this marker too. If it cannot be written here, the partition refuses the records.
-            if let Err(error) = markers::write_early(node, topic, partition, &previous) {
-                tracing::debug!(%topic, partition, %error, "the previous transaction's end could not be written");
+            match markers::write_early(node, topic, partition, &previous) {
+                Ok(write) => written.push(write),
+                Err(error) => {
+                    tracing::debug!(%topic, partition, %error, "the previous transaction's end could not be written");
+                }
             }
         }
     }
-    Ok(())
+    Ok(written)
 }
 
 /// Whether a partition may have refused a batch because the transaction has ended.

@@ -24,7 +24,7 @@ impl JoinSpan {
     }
 
     /// Ends the span.
-    pub fn end(mut self, outcome: &Result<(), ApiError>) {
+    pub fn end<T>(mut self, outcome: &Result<T, ApiError>) {
         if let Err(error) = outcome {
             self.0.set_attribute(KeyValue::new("error.type", error.code.as_str()));
             self.0.set_status(Status::error(error.message.clone()));

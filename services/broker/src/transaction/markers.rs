@@ -107,11 +107,11 @@ pub fn write_early(
     topic: &str,
     partition: i32,
     marker: &internal::TransactionMarker,
-) -> Result<(), ApiError> {
+) -> Result<Write, ApiError> {
     let marker = parse(marker)?;
     let write = append(node, topic, partition, &marker)?;
     count_marker(node, marker.outcome, &write);
-    Ok(())
+    Ok(write)
 }
 
 fn count_marker(node: &Node, outcome: Outcome, write: &Write) {

@@ -46,6 +46,24 @@ impl Stream {
         correlation_id
     }
 
+    /// Sends a commit, perhaps with records.
+    pub async fn commit(&mut self, commit: v1::ProduceStreamCommit, produce: Option<v1::ProduceRequest>) {
+        let (correlation_id, commit) = (self.next, Some(commit));
+        self.next += 1;
+        let request = v1::ProduceStreamRequest { correlation_id, produce, commit, ..Default::default() };
+        self.requests.as_ref().unwrap().send(request).await.unwrap();
+    }
+
+    /// The answer to a commit: its correlation id, and the next producer epoch or the error code.
+    pub async fn commit_ack(&mut self) -> (u64, Result<i32, ErrorCode>) {
+        let Some(Event::Ack(ack)) = self.event().await.unwrap() else { panic!("no ack") };
+        let outcome = match ack.outcome.unwrap() {
+            Outcome::Response(_) => Ok(ack.next_transaction.unwrap().producer_epoch),
+            Outcome::Error(error) => Err(ErrorCode::from_number(error.code).unwrap()),
+        };
+        (ack.correlation_id, outcome)
+    }
+
     async fn event(&mut self) -> Result<Option<Event>, Status> {
         let message =
             tokio::time::timeout(TEST_TIMEOUT, self.answers.message()).await.expect("an answer in time");

@@ -6,6 +6,7 @@ mod offsets;
 mod produce;
 mod reading;
 mod refusals;
+mod stream_commit;
 
 use crate::brokers::Brokers;
 use crate::coordinator::{FakeCoordinator, Groups};

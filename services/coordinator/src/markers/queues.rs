@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::metadata::MetadataImage;
-use thalweg_core::transaction::ProducerIdentity;
+use thalweg_core::transaction::{ProducerIdentity, TransactionalId};
 use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, PartitionId, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::v1;
@@ -36,6 +36,8 @@ pub struct Pauses {
 pub struct MarkerQueues {
     pauses: Pauses,
     orders: HashMap<u64, Order>,
+    /// The number of each transactional id's newest order.
+    newest: HashMap<TransactionalId, u64>,
     next_order: u64,
     markers: BTreeMap<Key, Place>,
     queues: BTreeMap<BrokerId, Queue>,
@@ -121,6 +123,7 @@ impl MarkerQueues {
         MarkerQueues {
             pauses,
             orders: HashMap::new(),
+            newest: HashMap::new(),
             next_order: 0,
             markers: BTreeMap::new(),
             queues: BTreeMap::new(),
@@ -134,6 +137,8 @@ impl MarkerQueues {
     pub fn add(&mut self, order: MarkerOrder, image: &MetadataImage, now: Duration) -> Vec<Receipt> {
         let number = self.next_order;
         self.next_order += 1;
+        self.drop_earlier(&order);
+        self.newest.insert(order.id.clone(), number);
         let partitions = order.partitions.clone();
         self.orders.insert(number, Order { left: partitions.len(), order });
         let mut receipts = Vec::new();
@@ -143,6 +148,20 @@ impl MarkerQueues {
             receipts.extend(self.place(&key, image, now));
         }
         receipts
+    }
+
+    /// Forgets the markers of the id's earlier transaction. The leaders have written them without a request, or the shard
+    /// would not have decided another one.
+    fn drop_earlier(&mut self, new: &MarkerOrder) {
+        let Some(&number) = self.newest.get(&new.id) else { return };
+        let Some(Order { order, .. }) = self.orders.get(&number) else { return };
+        let is_same_owner =
+            order.shard == new.shard && order.marker.coordinator_epoch == new.marker.coordinator_epoch;
+        if is_same_owner && order.marker != new.marker {
+            for at in order.partitions.clone() {
+                self.settle(&(number, at), false);
+            }
+        }
     }
 
     /// Sends the markers of partitions with another leader to that one, at once.
@@ -210,6 +229,9 @@ impl MarkerQueues {
         let marked = Marked { id: id.clone(), producer, at: key.1.clone(), is_refused };
         let receipt = Receipt { shard: *shard, marked };
         if order.left == 0 {
+            if self.newest.get(id) == Some(&key.0) {
+                self.newest.remove(id);
+            }
             self.orders.remove(&key.0);
         }
         Some(receipt)

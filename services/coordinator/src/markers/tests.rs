@@ -70,6 +70,10 @@ impl World {
 
     /// Takes the end of transaction `id`, whose markers these partitions need.
     fn order(&mut self, id: &str, partitions: &[(&str, i32)]) -> usize {
+        self.order_in_epoch(id, 1, partitions)
+    }
+
+    fn order_in_epoch(&mut self, id: &str, epoch: i16, partitions: &[(&str, i32)]) -> usize {
         let at = |(topic, partition): &(&str, i32)| {
             TopicPartition::new(TopicName::new(topic).unwrap(), PartitionId(*partition))
         };
@@ -78,7 +82,7 @@ impl World {
             id: TransactionalId::new(id).unwrap(),
             marker: EndMarker {
                 producer_id: ProducerId(id.len() as i64),
-                producer_epoch: ProducerEpoch(1),
+                producer_epoch: ProducerEpoch(epoch),
                 outcome: Outcome::Commit,
                 coordinator_epoch: 7,
             },
@@ -225,4 +229,20 @@ fn markers_of_a_lease_that_is_over_are_not_repeated() {
     world.now = 50 * MS;
     assert!(world.queues.next_requests(world.now, |_, _| false).is_empty());
     assert_eq!(world.queues.next_wake(), None);
+}
+
+#[test]
+fn markers_that_cannot_be_sent_are_dropped_when_the_next_transaction_is_decided() {
+    let mut world = World::new();
+    for epoch in 1..=100 {
+        world.order_in_epoch("a", epoch, &[("t", 0)]);
+        for request in world.requests() {
+            world.answer(&request, Err(ErrorCode::LeaderNotAvailable));
+        }
+    }
+    world.now += 1_000 * MS;
+    let requests = world.requests();
+    let markers = requests.iter().flat_map(|request| &request.markers.markers);
+    assert_eq!(markers.map(|marker| marker.producer_epoch).collect::<Vec<_>>(), [100]);
+    assert_eq!(world.answer(&requests[0], Ok(vec![None])), ["a t-0"]);
 }

@@ -14,6 +14,9 @@ use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call as WireCall;
 use thalweg_proto::{ApiError, v1};
 
+/// The longest time that markers wait, whatever a leader asks for.
+const MAX_MARKER_DELAY: Duration = Duration::from_secs(1);
+
 /// A call to a shard.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TransactionCall {
@@ -61,6 +64,20 @@ pub struct End {
     pub fresh: ProducerId,
     /// The caller's span, if the call is traced.
     pub trace_context: Option<v1::TraceContext>,
+    /// What the caller does about markers.
+    pub leader: LeaderMarkers,
+}
+
+/// What the leader of a transaction's partitions does about their markers.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct LeaderMarkers {
+    /// The partitions in which the marker of the previous transaction is acknowledged.
+    pub written: TransactionPartitions,
+    /// The number of partitions that have joined the transaction through this leader.
+    pub partitions: usize,
+    /// If these are all partitions: how long the markers may wait for the next transaction, with which the leader
+    /// writes them.
+    pub delay: Duration,
 }
 
 /// What became of one marker.
@@ -82,6 +99,7 @@ impl ShardRequest for TransactionCall {
         std::mem::size_of::<TransactionCall>()
             + match self {
                 TransactionCall::OfId(_, IdCall::Join(join)) => 2 * partitions_bytes(&join.partitions),
+                TransactionCall::OfId(_, IdCall::End(end)) => 2 * partitions_bytes(&end.leader.written),
                 _ => 0,
             }
     }
@@ -114,7 +132,7 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
             };
             (request.transactional_id, IdCall::Join(join))
         }
-        WireCall::EndTransaction(internal::EndTransaction { request, fresh_producer_id }) => {
+        WireCall::EndTransaction(internal::EndTransaction { request, fresh_producer_id, leader_markers }) => {
             let request = request.unwrap_or_default();
             let outcome = match request.outcome() {
                 v1::TransactionOutcome::Commit => Outcome::Commit,
@@ -125,7 +143,8 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
             };
             let who = identity(request.producer_id, request.producer_epoch)?;
             let fresh = ProducerId(fresh_producer_id);
-            let end = End { who, outcome, fresh, trace_context: None };
+            let leader = leader_markers.as_ref().map(of_leader).transpose()?.unwrap_or_default();
+            let end = End { who, outcome, fresh, trace_context: None, leader };
             (request.transactional_id, IdCall::End(end))
         }
         WireCall::AbortTransaction(request) => (request.transactional_id, IdCall::Abort),
@@ -137,6 +156,15 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
     };
     let id = TransactionalId::new(&id);
     Ok((id.map_err(|error| ApiError::invalid("transactional_id", error.to_string()))?, call))
+}
+
+fn of_leader(message: &internal::LeaderMarkers) -> Result<LeaderMarkers, ApiError> {
+    let written = Some(&message.written).filter(|topics| !topics.is_empty());
+    Ok(LeaderMarkers {
+        written: written.map(|topics| partitions(topics)).transpose()?.unwrap_or_default(),
+        partitions: message.partitions as usize,
+        delay: Duration::from_millis(message.delay_ms.into()).min(MAX_MARKER_DELAY),
+    })
 }
 
 /// The identity that an InitProducer names, if it names one.

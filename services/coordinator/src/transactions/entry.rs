@@ -18,6 +18,10 @@ pub(super) struct Entry {
     pub(super) last_write: WriteId,
     /// The partitions that do not have the marker of the decided transaction yet.
     pub(super) unmarked: BTreeSet<TopicPartition>,
+    /// How long the markers wait after the decision is durable.
+    pub(super) marker_delay: Duration,
+    /// When the markers are sent, while they wait.
+    pub(super) send_markers_at: Option<Duration>,
     /// The calls that wait until every partition has its marker, in the order of their arrival.
     pub(super) held: VecDeque<(CallId, IdCall)>,
     /// When the open transaction times out, as [`Now::mono`](crate::shard::Now::mono).

@@ -33,6 +33,9 @@ impl TransactionShard {
             let reply = internal::JoinTransactionReply { previous };
             return self.reply(id, call_id, Ok(Reply::JoinTransaction(reply)), now);
         }
+        if let IdCall::End(end) = &call {
+            self.note_leader_markers(id, end, now);
+        }
         let known = self.ids.get(id).and_then(|entry| entry.state.as_ref());
         let decided = match &call {
             IdCall::Init(init) => requests::init_producer(known, *init, now.wall),
@@ -49,12 +52,15 @@ impl TransactionShard {
             Err(refusal) => return self.reply(id, call_id, Err(refusal), now),
         };
         if let Some(next) = next {
+            if let IdCall::End(end) = &call {
+                self.allow_marker_delay(id, end, &next);
+            }
             self.store(id, next, now);
             self.trace(id, &call, now);
         }
         match answer {
             Answer::Producer(identity) => self.reply(id, call_id, Ok(reply(&call, identity)), now),
-            Answer::WhenComplete => self.hold(id, call_id, call),
+            Answer::WhenComplete => self.hold(id, call_id, call, now),
         }
     }
 
@@ -128,6 +134,10 @@ impl TransactionShard {
                 && join.partitions.get(&at.topic).is_some_and(|joined| joined.contains(&at.partition))
         };
         if !entry.unmarked.iter().all(joins) {
+            return None;
+        }
+        // A leader with older metadata may write the marker to a deleted topic of this name, and report it as written.
+        if !entry.unmarked.is_empty() && join.metadata_version < state.metadata_version {
             return None;
         }
         let previous = Some(to_message(&state.marker(self.lease)?)).filter(|_| !entry.unmarked.is_empty());
@@ -227,7 +237,10 @@ impl TransactionShard {
     }
 
     /// Holds a call until every partition has the marker of the id's decided transaction.
-    fn hold(&mut self, id: &TransactionalId, call_id: CallId, call: IdCall) {
+    fn hold(&mut self, id: &TransactionalId, call_id: CallId, call: IdCall, now: Now) {
+        if self.end_marker_delay(id) {
+            self.send_markers(id, now);
+        }
         if self.held.len() >= self.config.max_held {
             self.replies.push((call_id, Err(concurrent())));
             return;
@@ -286,6 +299,7 @@ impl TransactionShard {
 
     /// Every partition has its marker. Calls of the next transaction can go on.
     fn complete(&mut self, id: &TransactionalId, now: Now) {
+        self.end_marker_delay(id);
         let Some(entry) = self.ids.get_mut(id) else { return };
         let Some(state) = &entry.state else { return };
         let Some(next) = state.complete(now.wall) else { return };

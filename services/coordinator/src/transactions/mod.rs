@@ -22,6 +22,7 @@ mod config;
 mod describe;
 mod entry;
 mod id;
+mod leader_markers;
 pub mod metrics;
 #[cfg(test)]
 mod tests;
@@ -88,6 +89,8 @@ pub struct TransactionShard {
     open: BTreeSet<(Timestamp, TransactionalId)>,
     /// When completed states are written.
     unwritten: BTreeSet<(Duration, TransactionalId)>,
+    /// When markers are sent that wait for the next transaction.
+    delayed_markers: BTreeSet<(Duration, TransactionalId)>,
     /// The maximum size of a transaction's partitions in a record, in bytes.
     max_record_partitions: usize,
     /// The size of all transactions' partitions, in bytes of their records.
@@ -146,6 +149,7 @@ impl TransactionShard {
             timeouts: BTreeSet::new(),
             open: BTreeSet::new(),
             unwritten: BTreeSet::new(),
+            delayed_markers: BTreeSet::new(),
             max_record_partitions: MAX_VALUE_BYTES,
             partition_bytes: 0,
             unmarked: 0,
@@ -195,7 +199,7 @@ impl TransactionShard {
     fn run(&mut self, what: AfterWrite, now: Now) {
         match what {
             AfterWrite::Reply(call, reply) => self.replies.push((call, reply)),
-            AfterWrite::SendMarkers(id) => self.send_markers(&id, now),
+            AfterWrite::SendMarkers(id) => self.send_or_delay_markers(&id, now),
             AfterWrite::Traced(step) => self.traced.push(step.ended(now.mono)),
             AfterWrite::Forget(id) => {
                 let is_gone = |entry: &Entry| entry.state.is_none() && entry.last_write <= self.durable;
@@ -344,11 +348,12 @@ impl ShardMachine for TransactionShard {
     }
 
     fn next_wake(&self) -> Option<Duration> {
-        let first = [self.timeouts.first(), self.unwritten.first()].into_iter().flatten().map(|(at, _)| *at);
-        first.chain([self.next_expiration]).min()
+        let first = [self.timeouts.first(), self.unwritten.first(), self.delayed_markers.first()];
+        first.into_iter().flatten().map(|(at, _)| *at).chain([self.next_expiration]).min()
     }
 
     fn tick(&mut self, _: &ClusterTopics, now: Now) {
+        self.send_due_markers(now);
         while let Some((_, id)) = self.timeouts.first().filter(|(at, _)| *at <= now.mono) {
             let id = id.clone();
             let state = self.ids.get(&id).and_then(|entry| entry.state.as_ref());

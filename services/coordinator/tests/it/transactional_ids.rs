@@ -53,7 +53,7 @@ fn end_call(id: &str, (producer_id, producer_epoch): Producer, outcome: Transact
         producer_epoch,
         outcome: outcome as i32,
     });
-    Call::EndTransaction(internal::EndTransaction { request, fresh_producer_id: -1 })
+    Call::EndTransaction(internal::EndTransaction { request, fresh_producer_id: -1, leader_markers: None })
 }
 
 fn producer(reply: Result<Reply, ErrorCode>) -> Result<Producer, ErrorCode> {

@@ -1,6 +1,7 @@
 //! [`Inbox`]: passes partitions from task to task, and wakes the task that has a partition.
 
 use super::lane::Lane;
+use super::stream_commit::Commit;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -16,6 +17,7 @@ pub(crate) struct Inbox {
 struct State {
     lanes: Vec<Lane>,
     signals: Vec<u32>,
+    commit: Option<Commit>,
     closed: bool,
 }
 
@@ -51,6 +53,21 @@ impl Inbox {
         Ok(())
     }
 
+    /// Passes a commit to a sender. A closed inbox drops it.
+    pub(crate) fn push_commit(&self, commit: Commit) {
+        let mut state = self.lock();
+        if !state.closed {
+            state.commit = Some(commit);
+            drop(state);
+            self.notify.notify_one();
+        }
+    }
+
+    /// Takes the waiting commit.
+    pub(crate) fn take_commit(&self) -> Option<Commit> {
+        self.lock().commit.take()
+    }
+
     /// Wakes the task.
     pub(crate) fn wake(&self) {
         self.notify.notify_one();
@@ -71,7 +88,7 @@ impl Inbox {
     /// Closes the inbox and returns the remaining lanes.
     pub(crate) fn close(&self) -> Vec<Lane> {
         let mut state = self.lock();
-        state.closed = true;
+        (state.closed, state.commit) = (true, None);
         std::mem::take(&mut state.lanes)
     }
 

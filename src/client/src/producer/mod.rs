@@ -23,6 +23,7 @@ mod record;
 mod send;
 mod sender;
 mod shared;
+mod stream_commit;
 mod topics;
 mod tracker;
 mod transactional;

@@ -9,6 +9,7 @@ use super::inbox::{Inbox, LaneOwner};
 use super::lane::{Lane, Reroute};
 use super::queue::Drained;
 use super::shared::Shared;
+use super::stream_commit::SentCommit;
 use crate::ClientError;
 use crate::error::describe;
 use crate::metadata::Leader;
@@ -51,6 +52,8 @@ pub(crate) struct Sender {
     /// Requests without an answer, in order.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
+    /// A commit without an answer. It is older than the requests in `sent`.
+    commit: Option<SentCommit>,
     next_correlation: u64,
     next_expiry: Instant,
 }
@@ -80,6 +83,7 @@ impl Sender {
             lingering: BinaryHeap::new(),
             sent: VecDeque::new(),
             sent_bytes: 0,
+            commit: None,
             next_correlation: 0,
             next_expiry: Instant::now(),
         }
@@ -133,6 +137,7 @@ impl Sender {
         let answer_limit = shared.config.request_timeout + ANSWER_GRACE;
         loop {
             let now = Instant::now();
+            self.send_commit(&link);
             self.handle_events(now);
             let more = match self.send_ready(&mut link, now).await {
                 Ok(more) => more,
@@ -160,6 +165,18 @@ impl Sender {
                 () = tokio::task::yield_now(), if more => {}
                 () = tokio::time::sleep_until(wake), if !more => {}
             }
+        }
+    }
+
+    /// Sends the waiting commit, if the stream has no unanswered requests.
+    fn send_commit(&mut self, link: &ProduceLink) {
+        if self.shared.transactional_id.is_some()
+            && let Some(commit) = self.inbox.take_commit()
+            && self.sent.is_empty()
+            && self.commit.is_none()
+        {
+            self.commit = commit.send(link, self.next_correlation);
+            self.next_correlation += 1;
         }
     }
 
@@ -284,6 +301,9 @@ impl Sender {
         link: &mut ProduceLink,
         first: Result<Option<ProduceStreamResponse>, Status>,
     ) -> Result<(), End> {
+        if link.accepts_commits && self.shared.transactional_id.is_some() && !self.sent.is_empty() {
+            self.shared.commit_route.set(&self.inbox);
+        }
         let mut message = first;
         for _ in 0..MAX_ANSWERS_PER_TURN {
             match message {
@@ -302,6 +322,10 @@ impl Sender {
 
     /// Handles the answer to the oldest request.
     fn answer(&mut self, ack: ProduceStreamAck) -> Result<(), End> {
+        if let Some(commit) = self.commit.take_if(|commit| commit.is_answered_by(&ack)) {
+            commit.answer(&ack);
+            return Ok(());
+        }
         let out_of_order = || End::Broken("an answer is out of order".to_owned(), None);
         let sent = self.sent.pop_front().filter(|sent| sent.correlation == ack.correlation_id);
         let sent = sent.ok_or_else(out_of_order)?;

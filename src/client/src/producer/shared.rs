@@ -3,6 +3,7 @@
 use super::config::ProducerConfig;
 use super::inbox::Inbox;
 use super::memory::Memory;
+use super::stream_commit::CommitRoute;
 use super::topics::Topics;
 use super::tracker::Tracker;
 use super::window::Identity;
@@ -17,6 +18,7 @@ pub(crate) struct Shared {
     pub(crate) config: ProducerConfig,
     /// The name under which the producer uses transactions. `None`: it does not use them.
     pub(crate) transactional_id: Option<Arc<str>>,
+    pub(crate) commit_route: CommitRoute,
     pub(crate) memory: Arc<Memory>,
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) topics: Topics,
@@ -53,6 +55,7 @@ impl Shared {
             memory: Memory::new(config.buffer_memory, config.effective_batch_size()),
             config,
             transactional_id,
+            commit_route: CommitRoute::default(),
             tracker: Arc::default(),
             topics: Topics::default(),
             dispatch: Arc::default(),

@@ -51,6 +51,15 @@ impl Producer {
         }
     }
 
+    /// Tries to commit a transaction whose records are all written, on the stream that had the last of them. Returns the
+    /// identity for the next transaction. `None`: it may or may not be committed.
+    pub(crate) async fn commit_on_stream(&self, identity: Identity) -> Option<Identity> {
+        let shared = self.shared();
+        // Only a call of its own has a span.
+        let id = shared.transactional_id.as_deref().filter(|_| !shared.client.tracing().is_on())?;
+        shared.commit_route.commit(id, identity, shared.config.max_block).await
+    }
+
     /// Sends nothing from now on, fails the records without an outcome, and waits until each has one.
     pub(crate) async fn end_transaction(&self) {
         let shared = self.shared();

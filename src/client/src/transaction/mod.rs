@@ -341,6 +341,12 @@ impl<'a> Transaction<'a> {
             let delivered = producer.flush_transaction(&self.open.outcomes).await;
             delivered.map_err(|error| coordinator.explain_delivery(&error))?;
             producer.end_transaction().await;
+            // Set before the attempt: the application may stop waiting for it.
+            self.open.maybe_committed = true;
+            if let Some(next) = producer.commit_on_stream(self.open.identity).await {
+                self.end(End { committed: true, next: Some(next) });
+                return Ok(());
+            }
         }
         let (identity, written) = (self.open.identity, self.open.outcomes.written());
         let end = coordinator.commit(identity, written, &mut self.open.maybe_committed).await?;

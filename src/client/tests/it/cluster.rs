@@ -288,7 +288,11 @@ impl ProducerService for Broker {
         let broker = self.clone();
         tokio::spawn(async move {
             let mut requests = request.into_inner();
-            let opened = ProduceStreamOpened { max_in_flight_bytes: 1 << 20, max_request_bytes: 1 << 20 };
+            let opened = ProduceStreamOpened {
+                max_in_flight_bytes: 1 << 20,
+                max_request_bytes: 1 << 20,
+                accepts_commits: false,
+            };
             let opened = ProduceStreamResponse { event: Some(Event::Opened(opened)) };
             let _ = answers.send(Ok(opened)).await;
             while let Ok(Some(request)) = requests.message().await {
@@ -305,7 +309,11 @@ impl ProducerService for Broker {
                     Ok(response) => Outcome::Response(response),
                     Err(error) => Outcome::Error(error.to_proto()),
                 };
-                let ack = ProduceStreamAck { correlation_id: request.correlation_id, outcome: Some(outcome) };
+                let ack = ProduceStreamAck {
+                    correlation_id: request.correlation_id,
+                    outcome: Some(outcome),
+                    next_transaction: None,
+                };
                 let _ = answers.send(Ok(ProduceStreamResponse { event: Some(Event::Ack(ack)) })).await;
             }
         });

@@ -115,11 +115,19 @@ pub async fn write(
 ) -> Result<(), TransactionError> {
     let (mut producer, process) = open(run_state, client, id, timeout).await?;
     while Instant::now() < end && run_state.phase() < Phase::Finish {
-        match write_one(run_state, &mut producer, process, dice).await {
-            Ok(true) => {}
-            Ok(false) => return Ok(()),
-            Err(error) if error.retriable() => {}
-            Err(error) => return Err(error),
+        // If short transactions follow each other in one partition, its leader writes their markers by itself.
+        let mut partitions = write::all_partitions();
+        let count = if dice.chance(20) { dice.between(3, 5) } else { 1 };
+        if count > 1 {
+            partitions = vec![*dice.pick(&partitions)];
+        }
+        for _ in 0..count {
+            match write_one(run_state, &mut producer, process, &partitions, dice).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                Err(error) if error.retriable() => break,
+                Err(error) => return Err(error),
+            }
         }
         sleep(dice.time(write::PAUSE.0, write::PAUSE.1)).await;
     }
@@ -134,11 +142,12 @@ async fn write_one(
     run_state: &Rc<RunState>,
     producer: &mut TransactionalProducer,
     process: Process,
+    partitions: &[Partition],
     dice: &mut Dice,
 ) -> Result<bool, TransactionError> {
     let mut transaction = Recorded::begin(run_state, producer, process).await?;
     for _ in 0..dice.between(1, 6) {
-        transaction.send(*dice.pick(&write::all_partitions()), run_state.value()).await?;
+        transaction.send(*dice.pick(partitions), run_state.value()).await?;
         if dice.chance(2) {
             sleep(dice.time(write::HANG.0, write::HANG.1)).await;
         }

@@ -115,6 +115,15 @@ pub fn all(name: &str) -> Vec<Call> {
         ),
         call(
             "ProducerService",
+            "ProduceStream",
+            &[(Write, TransactionalId)],
+            v1::ProduceStreamRequest {
+                commit: Some(v1::ProduceStreamCommit { transactional_id: name(), ..Default::default() }),
+                ..Default::default()
+            },
+        ),
+        call(
+            "ProducerService",
             "InitProducer",
             &[(Write, TransactionalId)],
             v1::InitProducerRequest { transactional_id: name(), ..Default::default() },

@@ -120,28 +120,27 @@ async fn s02_every_method_needs_its_rights() {
 
     // Each case has its own user, so that all can run at the same time.
     let mut cases = Vec::new();
-    for (call, absent) in calls.into_iter().zip(calls::all(ABSENT)) {
+    for (number, (call, absent)) in calls.into_iter().zip(calls::all(ABSENT)).enumerate() {
         for pattern in [Some("literal"), Some("prefixed"), Some("*"), None] {
-            cases.push((cases.len() as u64, pattern, None, call.path.clone()));
+            cases.push((cases.len() as u64, pattern, None, number));
         }
         for right in 0..call.rights.len() {
-            cases.push((cases.len() as u64, Some("literal"), Some((right, false)), call.path.clone()));
+            cases.push((cases.len() as u64, Some("literal"), Some((right, false)), number));
             for pattern in ["literal", "prefixed", "*"] {
-                cases.push((cases.len() as u64, Some(pattern), Some((right, true)), call.path.clone()));
+                cases.push((cases.len() as u64, Some(pattern), Some((right, true)), number));
             }
         }
         assert_eq!(call.path, absent.path);
     }
     let (present, absent) = (calls::all(EXISTS), calls::all(ABSENT));
-    let find = |calls: &'static [Call], path: &str| calls.iter().find(|call| call.path == path).unwrap();
     let (present, absent): (&'static [Call], &'static [Call]) = (present.leak(), absent.leak());
 
     let mut changes = Vec::new();
     let mut tokens = Vec::new();
-    for (id, pattern, broken, path) in &cases {
+    for (id, pattern, broken, number) in &cases {
         let user = format!("u{id}");
         tokens.push(token_of(&user, *id, &mut changes));
-        let rights = &find(present, path).rights;
+        let rights = &present[*number].rights;
         for (at, (operation, kind)) in rights.iter().enumerate() {
             let is_missing = *broken == Some((at, false)) || pattern.is_none();
             let pattern = pattern.unwrap_or("literal");
@@ -160,15 +159,15 @@ async fn s02_every_method_needs_its_rights() {
     }
     applied(&cluster).await;
 
-    let checks = cases.iter().zip(&tokens).map(|((_, pattern, broken, path), token)| {
-        let (call, absent, cluster) = (find(present, path), find(absent, path), &cluster);
+    let checks = cases.iter().zip(&tokens).map(|((_, pattern, broken, number), token)| {
+        let (call, absent, cluster) = (&present[*number], &absent[*number], &cluster);
         async move {
             let must_refuse = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
             let wait = if must_refuse { TEST_TIMEOUT } else { ALLOWED_WAIT };
             let (refused, refused_absent) =
                 future::join(refusal(cluster, token, call, wait), refusal(cluster, token, absent, wait))
                     .await;
-            let case = format!("{path} with {pattern:?}, without {broken:?}");
+            let case = format!("{} with {pattern:?}, without {broken:?}", call.path);
             assert_eq!(refused.is_some(), must_refuse, "{case}: {refused:?}");
             if let Some(refused) = refused {
                 // The rules name only one of the two, so the other one is refused for any missing right.

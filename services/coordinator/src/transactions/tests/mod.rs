@@ -1,9 +1,10 @@
 //! Tests of a shard of transactions. A test with a number is about a bug that another system had: see the bug
 //! catalogue.
 
+mod leader_markers;
 mod random;
 
-use super::call::End;
+use super::call::{End, LeaderMarkers};
 use super::*;
 use crate::shard::Patterns;
 use std::collections::VecDeque;
@@ -79,6 +80,7 @@ impl Server {
         self.calls += 1;
         let (call_id, now) = (CallId(self.calls), self.now());
         self.shard.handle(call_id, TransactionCall::OfId(id(of), call), &self.topics, now);
+        self.orders.extend(self.shard.take_orders());
         call_id
     }
 
@@ -108,6 +110,7 @@ impl Server {
         self.ms += u64::try_from(time.as_millis()).unwrap();
         let now = self.now();
         self.shard.tick(&self.topics, now);
+        self.orders.extend(self.shard.take_orders());
     }
 
     /// One partition answers.
@@ -181,7 +184,11 @@ pub(super) fn join(who: ProducerIdentity, partition: i32) -> IdCall {
 }
 
 pub(super) fn end(who: ProducerIdentity, outcome: Outcome) -> IdCall {
-    IdCall::End(End { who, outcome, fresh: ProducerId::NONE, trace_context: None })
+    end_at_leader(who, outcome, LeaderMarkers::default())
+}
+
+pub(super) fn end_at_leader(who: ProducerIdentity, outcome: Outcome, leader: LeaderMarkers) -> IdCall {
+    IdCall::End(End { who, outcome, fresh: ProducerId::NONE, trace_context: None, leader })
 }
 
 fn commit(who: ProducerIdentity) -> IdCall {

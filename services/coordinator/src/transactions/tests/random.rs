@@ -47,6 +47,8 @@ enum What {
     Renew,
     Join(i32),
     End(Outcome),
+    /// A commit through a leader through which this many partitions have joined.
+    QuickCommit(usize),
 }
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
@@ -56,6 +58,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         1 => Just(What::Renew),
         8 => (0..PARTITIONS as i32).prop_map(What::Join),
         6 => prop::sample::select(vec![Outcome::Commit, Outcome::Commit, Outcome::Abort]).prop_map(What::End),
+        4 => (1..=2usize).prop_map(What::QuickCommit),
     ];
     let op = prop_oneof![
         12 => (process(), what).prop_map(|(process, what)| Op::Call { process, what }),
@@ -144,7 +147,14 @@ impl World {
             (What::Renew, named) => IdCall::Init(Init { named, timeout_ms, fresh }),
             (What::Join(partition), Some(who)) => join(who, partition),
             (What::End(outcome), Some(who)) => end(who, outcome),
+            (What::QuickCommit(partitions), Some(who)) => {
+                let has_marker = |at: &usize| self.partitions[*at].marked.get(&who.id) == Some(&who.epoch);
+                let marked = (0..PARTITIONS).filter(has_marker).map(|at| PartitionId(at as i32));
+                let (written, delay) = ([(at(0).topic, marked.collect())].into(), Duration::from_millis(5));
+                end_at_leader(who, Outcome::Commit, LeaderMarkers { written, partitions, delay })
+            }
         };
+        let what = if let What::QuickCommit(_) = what { What::End(Outcome::Commit) } else { what };
         let what = if held.is_none() { What::TakeOver } else { what };
         if !matches!(call, IdCall::Init(Init { named: None, .. })) {
             self.sent.push(call.clone());

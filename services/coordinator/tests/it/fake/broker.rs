@@ -169,7 +169,8 @@ impl ProducerService for FakeBroker {
                 }
                 Err(error) => Outcome::Error(error.to_proto()),
             };
-            let ack = v1::ProduceStreamAck { correlation_id: id, outcome: Some(outcome) };
+            let ack =
+                v1::ProduceStreamAck { correlation_id: id, outcome: Some(outcome), next_transaction: None };
             v1::ProduceStreamResponse { event: Some(Event::Ack(ack)) }
         };
         let (answers, answered) = mpsc::channel(64);

@@ -1,0 +1,75 @@
+//! Commits on a ProduceStream.
+
+use super::*;
+use crate::produce_stream::Stream;
+use thalweg_core::ErrorCode;
+
+fn commit_of(producer: &Producer) -> v1::ProduceStreamCommit {
+    let (producer_id, producer_epoch) = (producer.producer_id, producer.epoch);
+    v1::ProduceStreamCommit { transactional_id: producer.id.clone(), producer_id, producer_epoch }
+}
+
+#[tokio::test]
+async fn a_commit_on_a_stream_can_be_repeated_there_and_as_a_call() {
+    let setup = setup().await;
+    let mut producer = setup.producer("p").await;
+    let (mut stream, opened) = Stream::open_on(&setup.cluster.channel).await;
+    assert!(opened.accepts_commits);
+    stream.send(producer.batch_request("t", 0, 0)).await;
+    assert_eq!(stream.ack().await, (0, Ok(0)));
+    let next = producer.epoch + 1;
+    for number in [1, 2] {
+        stream.commit(commit_of(&producer), None).await;
+        assert_eq!(stream.commit_ack().await, (number, Ok(next)));
+    }
+    producer.commit().await.unwrap();
+    assert_eq!(producer.epoch, next);
+    setup.groups.transactions.completed("p").await;
+    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["0"]);
+}
+
+#[tokio::test]
+async fn a_request_behind_a_commit_is_answered_after_it() {
+    let setup = setup().await;
+    let producer = setup.producer("p").await;
+    let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
+    stream.commit(commit_of(&producer), None).await;
+    stream.send(produce_batch("t", 1, batch(&["plain"]), v1::Acks::Leader)).await;
+    assert_eq!(stream.commit_ack().await, (0, Err(ErrorCode::InvalidTransactionState)), "nothing to commit");
+    assert_eq!(stream.ack().await, (1, Ok(0)));
+}
+
+#[tokio::test]
+async fn a_commit_with_records_is_refused_and_does_nothing() {
+    let setup = setup().await;
+    let mut producer = setup.producer("p").await;
+    producer.send("t", 0, "a").await.unwrap();
+    let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
+    stream.commit(commit_of(&producer), Some(producer.request("t", 0, "b"))).await;
+    assert_eq!(stream.commit_ack().await, (0, Err(ErrorCode::InvalidRequest)));
+    producer.commit().await.unwrap();
+    setup.groups.transactions.completed("p").await;
+    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a"]);
+}
+
+#[tokio::test]
+async fn a_commit_does_not_overtake_a_record_whether_or_not_that_is_forwarded() {
+    let (brokers, groups, _coordinator) = setup_brokers().await;
+    let (channel, transactions) = (brokers.members[&0].channel.clone(), &groups.transactions);
+    for partition in 0..2 {
+        let id = format!("p{partition}");
+        let producer = Producer::init(&channel, &id).await.unwrap();
+        let (mut stream, _) = Stream::open_on(&channel).await;
+        transactions.holds_joins.send_replace(true);
+        // The record stays unanswered until its time is over.
+        let (routing, timeout_ms) = (v1::Routing::AnyBroker.into(), 1_000);
+        stream
+            .send(v1::ProduceRequest { routing, timeout_ms, ..producer.request("t", partition, "a") })
+            .await;
+        stream.commit(commit_of(&producer), None).await;
+        assert!(stream.ack().await.1.is_err());
+        assert_eq!(stream.commit_ack().await, (1, Err(ErrorCode::InvalidRequest)));
+        assert_eq!(transactions.get(&id).state.decided(), None);
+        transactions.holds_joins.send_replace(false);
+    }
+}
