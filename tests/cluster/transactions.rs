@@ -3,4 +3,5 @@
 mod bad_input;
 mod full_disk;
 mod kills;
+mod quick;
 mod takeover;

@@ -127,15 +127,8 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
     let bootstrap = cluster.bootstrap();
     let producer = ContinuousProducer::start(&bootstrap, None, SOURCE, PARTITIONS, "order", Pace::EVEN);
     let mut program = Program::new(command(&cluster), home.path().join("log"));
-    let mut processed = 0;
-    let mut await_more = |cluster: &Cluster, program: &mut Program, more: usize| {
-        await_results("further records are processed", cluster, program, || {
-            let now = committed(cluster, RESULTS[0]).values().map(Vec::len).sum::<usize>();
-            (now >= processed + more).then(|| processed = now)
-        });
-    };
     for round in 0..kills() {
-        await_more(&cluster, &mut program, BETWEEN);
+        await_progress(&cluster, &mut program);
         let victim = match (round, random.below(8)) {
             // A short run kills the program and a coordinator too.
             (0, _) | (_, 0 | 1) => Victim::Program,
@@ -159,7 +152,7 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
             Victim::Coordinator(id) => drop(cluster.coordinator(id).start()),
         }
     }
-    await_more(&cluster, &mut program, BETWEEN);
+    await_progress(&cluster, &mut program);
     let sent = producer.finish(false);
     let source = committed(&cluster, SOURCE);
     assert_eq!(source.values().map(Vec::len).sum::<usize>(), sent.acks());
@@ -182,6 +175,16 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
         compare(topic, &expected, &committed(&cluster, topic));
     }
     println!("{} records, each processed once; the program ended {} times", sent.acks(), program.ended);
+}
+
+/// Waits until further results are committed. It reads only new records: reading all of them takes longer each time.
+fn await_progress(cluster: &Cluster, program: &mut Program) {
+    let (most, mut seen) = (BETWEEN.to_string(), 0);
+    let consume = ["consume", RESULTS[0], "--isolation", "read_committed", "--timeout-ms", "3000"];
+    await_results("further records are processed", cluster, program, || {
+        seen += cluster.cli(&consume).args(["--max-records", &most]).run().ok().text().lines().count();
+        (seen >= BETWEEN).then_some(())
+    });
 }
 
 /// Waits for results. Prints what the cluster says about the program if they take long.

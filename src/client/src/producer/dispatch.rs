@@ -71,9 +71,7 @@ impl Dispatcher {
         loop {
             let now = Instant::now();
             self.take_lanes(now);
-            if shared.identity_to_send().is_err() {
-                self.held.iter_mut().for_each(|held| held.lane.abandon());
-            }
+            shared.abandon_if_no_transaction(self.held.iter_mut().map(|held| &mut held.lane));
             if shared.take_memory_pressure() {
                 shared.topics.flush_all();
             }

@@ -182,9 +182,7 @@ impl Sender {
 
     /// Handles new lanes, signals and timers.
     fn handle_events(&mut self, now: Instant) {
-        if self.shared.identity_to_send().is_err() {
-            self.lanes.iter_mut().flatten().for_each(Lane::abandon);
-        }
+        self.shared.abandon_if_no_transaction(self.lanes.iter_mut().flatten());
         let (mut lanes, mut signals) = (Vec::new(), Vec::new());
         self.inbox.take(&mut lanes, &mut signals);
         for mut lane in lanes {
@@ -369,8 +367,10 @@ fn next_batch(lane: &mut Lane, shared: &Shared, now: Instant) -> Drained<(Bytes,
         // Clear the signal before the check, so that a record that arrives after the check signals again.
         lane.queue.lock().owner.clear_signal();
         let Ok(identity) = shared.identity_to_send() else {
-            lane.abandon();
-            return Drained::Empty;
+            if shared.abandon_if_no_transaction(std::iter::once(&mut *lane)) {
+                return Drained::Empty;
+            }
+            continue;
         };
         // The batches in flight of an earlier transaction keep their epoch, which the next batch must not
         // have.
@@ -382,7 +382,13 @@ fn next_batch(lane: &mut Lane, shared: &Shared, now: Instant) -> Drained<(Bytes,
             Some(entry) => entry,
             None => {
                 let idle = lane.window.is_idle();
-                let drained = lane.queue.lock().drain(now, shared.config.linger, idle);
+                let mut queue = lane.queue.lock();
+                // If the next transaction has begun meanwhile, its records must not get the epoch of the last one.
+                if shared.transactional_id.is_some() && shared.identity() != identity {
+                    continue;
+                }
+                let drained = queue.drain(now, shared.config.linger, idle);
+                drop(queue);
                 match drained {
                     Drained::Batch(batch) => lane.window.send_new(batch, identity),
                     Drained::Wait(due) => return Drained::Wait(due),

@@ -2,10 +2,11 @@
 
 use super::config::ProducerConfig;
 use super::inbox::Inbox;
+use super::lane::Lane;
 use super::memory::Memory;
 use super::stream_commit::CommitRoute;
 use super::topics::Topics;
-use super::tracker::Tracker;
+use super::tracker::{Outcomes, Tracker};
 use super::window::Identity;
 use crate::Client;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,6 +28,8 @@ pub(crate) struct Shared {
     /// The producer's current id and epoch. Each window takes them over when it is empty. `None`: the
     /// producer is not idempotent, or no transaction is open.
     identity: Mutex<Option<Identity>>,
+    /// Held while a transaction begins, and while records of the last one are failed.
+    transaction_change: Mutex<()>,
     /// Cancelled when the producer accepts no more records. Buffered records are still sent.
     pub(crate) closing: CancellationToken,
     /// Cancelled when the senders must end.
@@ -60,6 +63,7 @@ impl Shared {
             topics: Topics::default(),
             dispatch: Arc::default(),
             identity: Mutex::new(identity),
+            transaction_change: Mutex::default(),
             closing: CancellationToken::new(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -83,6 +87,28 @@ impl Shared {
             return Err(NoTransaction);
         }
         Ok(identity)
+    }
+
+    /// Lets records be sent with this identity. Returns the outcomes of the new transaction.
+    pub(crate) fn begin_transaction(&self, identity: Identity) -> Arc<Outcomes> {
+        let _change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcomes = self.tracker.begin_transaction();
+        self.set_identity(Some(identity));
+        outcomes
+    }
+
+    /// Fails the records of these lanes if nothing may be sent. Returns whether it did. The next transaction cannot begin
+    /// meanwhile: its first records would be failed too.
+    pub(crate) fn abandon_if_no_transaction<'a>(&self, lanes: impl Iterator<Item = &'a mut Lane>) -> bool {
+        if self.transactional_id.is_none() {
+            return false;
+        }
+        let _change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_over = self.identity_to_send().is_err();
+        if is_over {
+            lanes.for_each(Lane::abandon);
+        }
+        is_over
     }
 
     /// Asks the dispatcher to send all open batches before their linger ends, to free memory.

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 /// The longest wait for the answer on a stream.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// A commit for a sender. Dropping it tells the producer that the attempt has failed.
+/// A commit that waits for a sender task. Dropping it tells the producer that the attempt has failed.
 #[derive(Debug)]
 pub(crate) struct Commit {
     message: ProduceStreamCommit,
@@ -28,7 +28,7 @@ pub(crate) struct SentCommit {
     next: oneshot::Sender<Identity>,
 }
 
-/// The inbox of the sender that has had the last answer, if its stream accepts commits.
+/// The inbox of the sender that received the latest ack, if its stream accepts commits.
 #[derive(Debug, Default)]
 pub(crate) struct CommitRoute(Mutex<Weak<Inbox>>);
 

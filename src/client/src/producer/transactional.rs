@@ -33,9 +33,7 @@ impl Producer {
     /// Lets records be sent as a part of the transaction with this producer epoch. Every record of the
     /// previous transaction must have its outcome. Returns the outcomes of the new transaction.
     pub(crate) fn begin_transaction(&self, identity: Identity) -> Arc<Outcomes> {
-        let outcomes = self.shared().tracker.begin_transaction();
-        self.shared().set_identity(Some(identity));
-        outcomes
+        self.shared().begin_transaction(identity)
     }
 
     /// Sends all buffered records, and waits until every record is written or one has failed.
@@ -55,7 +53,7 @@ impl Producer {
     /// identity for the next transaction. `None`: it may or may not be committed.
     pub(crate) async fn commit_on_stream(&self, identity: Identity) -> Option<Identity> {
         let shared = self.shared();
-        // Only a call of its own has a span.
+        // With tracing on, use EndTransaction: a commit on a stream has no span.
         let id = shared.transactional_id.as_deref().filter(|_| !shared.client.tracing().is_on())?;
         shared.commit_route.commit(id, identity, shared.config.max_block).await
     }

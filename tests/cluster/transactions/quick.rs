@@ -1,0 +1,43 @@
+//! Short transactions of the SDK that follow each other without a pause.
+
+use crate::harness::{Api, Dev, committed_values};
+use futures_util::future::try_join_all;
+use thalweg_client::{Client, Record};
+
+const TOPIC: &str = "t";
+/// Number of producers. Each has its own partition.
+const PRODUCERS: i32 = 4;
+const TRANSACTIONS: usize = 500;
+
+/// The producer's tasks still handle the end of a transaction when the next one begins on another thread. That must not
+/// abort the next one. The last commit must become visible without another transaction.
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn every_transaction_is_committed_or_aborted_as_its_producer_said() {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic(TOPIC, PRODUCERS, &[]).await;
+    let client = Client::connect(dev.addr().to_string().as_str()).await.unwrap();
+    let is_committed = |number: &usize| number % 10 != 3;
+    let producers = (0..PRODUCERS).map(|partition| {
+        let client = client.clone();
+        tokio::spawn(async move {
+            let mut producer = client.transactional_producer(format!("p{partition}").as_str()).await.unwrap();
+            for number in 0..TRANSACTIONS {
+                let (mut transaction, value) = (producer.begin().await.unwrap(), number.to_string());
+                let delivery = transaction.send(Record::new(TOPIC).partition(partition).value(&value)).await;
+                if is_committed(&number) {
+                    transaction.commit().await.unwrap();
+                } else {
+                    delivery.unwrap().await.unwrap();
+                    transaction.abort().await.unwrap();
+                }
+            }
+        })
+    });
+    try_join_all(producers).await.unwrap();
+    let expected: Vec<String> =
+        (0..TRANSACTIONS).filter(is_committed).map(|number| number.to_string()).collect();
+    for partition in 0..PRODUCERS {
+        assert_eq!(committed_values(&api, TOPIC, partition).await, expected);
+    }
+}
