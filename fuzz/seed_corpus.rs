@@ -61,6 +61,8 @@ fn main() -> io::Result<()> {
     // Entries of version, producer id, first offset, marker and last stable offset.
     let entry = |offsets: [i64; 4]| [&[0; 2][..], &offsets.map(i64::to_be_bytes).concat()].concat();
     write(&corpus.join("aborted_index"), "whole", &[entry([7, 0, 1, 2]), entry([7, 4, 5, 6])].concat())?;
+    // Topic id, then partition, offset, leader epoch and checksum.
+    write(&corpus.join("first_batches"), "one", &[&[1; 16][..], &[0; 20]].concat())?;
     println!("wrote the seeds under {}", corpus.display());
     Ok(())
 }

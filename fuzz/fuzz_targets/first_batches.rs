@@ -1,0 +1,46 @@
+//! Fuzzes the file with the first batch of each segment: any bytes stand behind its header.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::Arc;
+use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_core::compression::Compression;
+use thalweg_core::{
+    BrokerId, ClusterId, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
+};
+use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
+
+const FILE: &str = "/data/first-batch-checkpoint";
+
+fn open(sim: &SimStorage) -> (LogManager, Arc<Log>) {
+    let mut config = LogManagerConfig::new(vec!["/data".into()], ClusterId(Arc::from("fuzz")), BrokerId(1));
+    config.commit_mode = CommitMode::Manual;
+    let storage: Arc<dyn Storage> = Arc::new(sim.clone());
+    let manager = LogManager::open(storage, config, Timestamp(1), &|_| LogConfig::default());
+    let manager = manager.expect("a damaged file does not prevent the start");
+    let partition = TopicPartition::new(TopicName::new("t").expect("the name is valid"), PartitionId(0));
+    let log = manager.get_or_create(&partition, Some(TopicId([1; 16])), LogConfig::default(), Timestamp(1));
+    (manager, log.expect("the log opens"))
+}
+
+fuzz_target!(|data: &[u8]| {
+    let sim = SimStorage::new(1);
+    let (manager, log) = open(&sim);
+    let mut records = BatchBuilder::new(Compression::None, 100);
+    records.append(Timestamp(1), None, Some(b"value"), &[]);
+    let batch = ValidBatch::check(records.finish(ProducerStamp::NONE), &Limits::default());
+    log.append_as_leader(&batch.expect("the batch is valid"), LeaderEpoch(0), Timestamp(1))
+        .expect("the disk has no faults");
+    manager.close(None).expect("the disk has no faults");
+    drop((manager, log));
+
+    // With the right checksum, the fuzzer gets to the entries.
+    let bytes = [b"TWF1", &crc32c::crc32c(data).to_be_bytes()[..], data].concat();
+    let file = sim.open(Path::new(FILE), OpenMode::Truncate).expect("the file exists");
+    file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
+    let (_manager, log) = open(&sim);
+    let _ = log.verify(log.log_start_offset(), 1 << 20);
+});
