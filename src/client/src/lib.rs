@@ -138,7 +138,8 @@ pub use thalweg_core::{
 };
 /// An error that a server answered.
 pub use thalweg_proto::ApiError;
-/// The messages of the gRPC API, package `thalweg.v1`.
+/// The messages of the gRPC API, package `thalweg.v1`. New versions add fields, so end struct literals with
+/// `..Default::default()`.
 pub use thalweg_proto::v1 as proto;
 pub use thalweg_tls::{Tls, TlsError};
 pub use transaction::{

@@ -9,8 +9,7 @@ const TOPIC: &str = "t";
 const PRODUCERS: i32 = 4;
 const TRANSACTIONS: usize = 500;
 
-/// The producer's tasks still handle the end of a transaction when the next one begins on another thread. That must not
-/// abort the next one. The last commit must become visible without another transaction.
+/// Readers must get exactly the committed records, including the last one, whose marker no later transaction brings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn every_transaction_is_committed_or_aborted_as_its_producer_said() {
     let dev = Dev::start();

@@ -47,8 +47,7 @@ where
             () = stopping.wait() => None,
             first = inbound.next() => first,
         };
-        // A commit names no routing, so the default applies.
-        let any = matches!(&first, Some(Ok(request)) if request.commit.is_some() || request.produce.as_ref().is_some_and(is_any));
+        let any = matches!(&first, Some(Ok(request)) if is_any(request));
         let inbound = stream::iter(first).chain(inbound);
         if any {
             let state = Forwarding::new(node, access, inbound);
@@ -64,8 +63,10 @@ where
     opened.chain(choosing.flatten_stream())
 }
 
-fn is_any(request: &v1::ProduceRequest) -> bool {
-    v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly)
+/// Whether any broker may serve the request. A commit names no routing, so the default applies.
+fn is_any(request: &v1::ProduceStreamRequest) -> bool {
+    let routing = request.produce.as_ref().and_then(|produce| v1::Routing::try_from(produce.routing).ok());
+    request.commit.is_some() || routing.is_some_and(|routing| routing != v1::Routing::LeaderOnly)
 }
 
 type Key = (String, i32);

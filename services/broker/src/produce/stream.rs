@@ -206,9 +206,12 @@ where
         let caller = trace::of_stream(self.node.engine.replicas.tracing(), &request);
         let correlation_id = request.correlation_id;
         if let Some(commit) = request.commit {
-            let begun = match request.produce.is_none() && self.pending.is_empty() {
-                true => self.commits.begin(&self.node, correlation_id, commit, caller),
-                false => Err(too_early()),
+            let begun = if request.produce.is_some() {
+                Err(ApiError::invalid("commit", "set either produce or commit, not both"))
+            } else if !self.pending.is_empty() {
+                Err(too_early())
+            } else {
+                self.commits.begin(&self.node, correlation_id, commit, caller)
             };
             if let Err(error) = begun {
                 self.push(correlation_id, Err(error), 0);

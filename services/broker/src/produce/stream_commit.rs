@@ -126,12 +126,11 @@ impl StreamCommits {
     }
 }
 
-/// The error for a commit that is not alone on its stream.
+/// The error for a commit that comes before all earlier requests are answered.
 pub fn too_early() -> ApiError {
-    ApiError::invalid(
-        "commit",
-        "send a commit without records, and only after all earlier requests are answered",
-    )
+    let message =
+        "earlier requests of the stream are not answered yet; the transaction stays open, commit it again";
+    ApiError::invalid("commit", message)
 }
 
 fn ack(

@@ -73,3 +73,17 @@ async fn a_commit_does_not_overtake_a_record_whether_or_not_that_is_forwarded() 
         transactions.holds_joins.send_replace(false);
     }
 }
+
+#[tokio::test]
+async fn a_stream_that_begins_with_a_commit_forwards_later_writes() {
+    let (brokers, _groups, _coordinator) = setup_brokers().await;
+    let channel = &brokers.members[&0].channel;
+    let mut producer = Producer::init(channel, "p").await.unwrap();
+    producer.send("t", 0, "a").await.unwrap();
+    let (mut stream, _) = Stream::open_on(channel).await;
+    stream.commit(commit_of(&producer), None).await;
+    assert_eq!(stream.commit_ack().await, (0, Ok(producer.epoch + 1)));
+    // Broker 1 leads this partition.
+    stream.send(produce_records("t", Some(1), vec![record(None, "plain")])).await;
+    assert_eq!(stream.ack().await, (1, Ok(0)));
+}
