@@ -15,6 +15,8 @@ use thalweg_core::compression::Compression;
 const FILL_BYTES: u64 = 2 << 30;
 /// Maximum time without data.
 const STALL: Duration = Duration::from_secs(30);
+/// Time between two checks whether the written records can be read.
+const CHECK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Runs the benchmark on a new topic, or on the topic of `--topic`.
 pub async fn run(client: &Client, args: &FetchBench) -> Result<Report, CliError> {
@@ -113,16 +115,19 @@ async fn rewind(reader: &mut PartitionReader, topic: &BenchTopic) -> Result<(), 
 }
 
 async fn records_in(client: &Client, topic: &BenchTopic) -> Result<u64, CliError> {
+    let first = sum_of_offsets(client, topic, Start::Earliest).await?;
+    Ok(sum_of_offsets(client, topic, Start::Latest).await?.saturating_sub(first))
+}
+
+/// Adds up the offsets of all partitions at this position.
+async fn sum_of_offsets(client: &Client, topic: &BenchTopic, at: Start) -> Result<u64, CliError> {
     let admin = client.admin();
-    let mut records = 0;
+    let mut sum = 0;
     for partition in 0..topic.partitions {
-        let partition = PartitionId(partition as i32);
-        let first =
-            admin.offset_of(&topic.name, partition, Start::Earliest).await.map_err(CliError::failed)?;
-        let last = admin.offset_of(&topic.name, partition, Start::Latest).await.map_err(CliError::failed)?;
-        records += (last.get() - first.get()).max(0) as u64;
+        let offset = admin.offset_of(&topic.name, PartitionId(partition as i32), at).await;
+        sum += offset.map_err(CliError::failed)?.get().max(0) as u64;
     }
-    Ok(records)
+    Ok(sum)
 }
 
 /// Returns the number of records in a topic. An empty topic is filled first.
@@ -144,6 +149,7 @@ pub async fn filled(client: &Client, common: &Common, topic: &BenchTopic) -> Res
     records_in(client, topic).await
 }
 
+/// Writes records, and waits until they can be read. Without acks=all, that is later than their acknowledgement.
 async fn fill(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<(), CliError> {
     let mut common = args.common.clone();
     common.seconds = None;
@@ -159,5 +165,17 @@ async fn fill(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<
         buffer_memory: 32 << 20,
         producers: 1,
     };
-    produce::measure(client, &fill, &topic.name).await.map(drop)
+    let before = sum_of_offsets(client, topic, Start::Latest).await?;
+    let written = produce::measure(client, &fill, &topic.name).await?.records;
+    let begun = Instant::now();
+    while sum_of_offsets(client, topic, Start::Latest).await? < before + written {
+        if begun.elapsed() > STALL {
+            let seconds = STALL.as_secs();
+            return Err(CliError::failed(format_args!(
+                "not all written records can be read after {seconds} s"
+            )));
+        }
+        tokio::time::sleep(CHECK_AGAIN).await;
+    }
+    Ok(())
 }
