@@ -158,20 +158,12 @@ pub fn configs(image: &MetadataImage, name: &str) -> Result<v1::DescribeConfigsR
 pub fn cluster(image: &MetadataImage) -> v1::DescribeClusterResponse {
     let mut brokers: BTreeMap<BrokerId, v1::Broker> =
         image.brokers().map(|found| (found.id, broker(found))).collect();
-    let (mut under_replicated, mut offline) = (0, 0);
-    for partition in image.topics().flat_map(|topic| topic.partitions.iter()) {
-        under_replicated += u32::from(partition.is_under_replicated());
-        offline += u32::from(!partition.is_online());
-        for replica in &partition.replicas {
-            if let Some(broker) = brokers.get_mut(replica) {
-                broker.replica_count += 1;
-            }
-        }
-        if let Some(leader) = brokers.get_mut(&partition.leader) {
-            leader.leader_count += 1;
-        }
+    let counts = image.counts();
+    for (id, broker) in &mut brokers {
+        broker.replica_count = total(counts.of(*id).replicas);
+        broker.leader_count = total(counts.of(*id).leaderships);
     }
-    // Counted only while a broker is being drained, because it visits every partition a second time.
+    // Counted only while a broker is being drained, because it visits every partition.
     if image.brokers().any(|broker| broker.draining) {
         for (id, stuck) in stuck_drains(image) {
             if let Some(broker) = brokers.get_mut(&id) {
@@ -187,8 +179,8 @@ pub fn cluster(image: &MetadataImage) -> v1::DescribeClusterResponse {
         metadata_version: image.version().get(),
         topic_count: total(image.topics().len()),
         partition_count: total(image.partition_count()),
-        under_replicated_partitions: under_replicated,
-        offline_partitions: offline,
+        under_replicated_partitions: total(counts.under_replicated),
+        offline_partitions: total(counts.offline),
         coordinators: coordinators(image),
         ..Default::default()
     }

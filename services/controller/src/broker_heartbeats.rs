@@ -102,7 +102,8 @@ impl BrokerHeartbeats {
             *member != id && image.broker(*member).is_some_and(|broker| broker.is_active())
         };
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
-        partitions.any(|partition| partition.leader == id && partition.isr.iter().any(could))
+        image.leaderships_of(id) > 0
+            && partitions.any(|partition| partition.leader == id && partition.isr.iter().any(could))
     }
 }
 

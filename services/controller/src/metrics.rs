@@ -4,8 +4,8 @@ use crate::counters::Counters;
 use crate::quorum::Quorum;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use thalweg_core::NodeId;
 use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerId, NodeId};
 use thalweg_raft::Role;
 use thalweg_runtime::observe::{Family, Samples, Source};
 use tokio::time::Instant;
@@ -152,9 +152,7 @@ fn cluster(image: &Arc<MetadataImage>, samples: &mut Samples<'_>) {
     samples.count(&COORDINATORS, &["fenced"], count(false));
     samples.count(&TOPICS, &[], image.topics().len() as u64);
     samples.count(&PARTITIONS, &[], image.partition_count() as u64);
-    let partitions = image.topics().flat_map(|topic| topic.partitions.iter());
-    let offline = partitions.filter(|partition| partition.leader == BrokerId::NONE).count();
-    samples.count(&OFFLINE, &[], offline as u64);
+    samples.count(&OFFLINE, &[], image.counts().offline as u64);
     samples.count(
         &UNSERVED,
         &[],

@@ -34,7 +34,7 @@ pub type Reasons = BTreeMap<TopicPartition, Reason>;
 /// reports them. Returns the partitions to list one by one, and the number of further ones.
 pub fn offline_partitions(image: &MetadataImage, me: BrokerId) -> (Reasons, usize) {
     let (mut reasons, mut more) = (Reasons::new(), 0);
-    if image.active_brokers().next().is_none_or(|first| first.id != me) {
+    if image.counts().offline == 0 || image.active_brokers().next().is_none_or(|first| first.id != me) {
         return (reasons, more);
     }
     for topic in image.topics() {

@@ -124,7 +124,7 @@ fn log_stuck_drains(told: &mut BTreeSet<BrokerId>, stuck: BTreeMap<BrokerId, Stu
 /// Whether any partition is getting a new replica. Replicas on brokers that are gone do not count.
 fn is_moving(image: &MetadataImage) -> bool {
     let takes = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
-    image.topics().flat_map(|topic| &topic.partitions).any(|partition| partition.adding.iter().any(takes))
+    image.reassignments().any(|(_, _, partition)| partition.adding.iter().any(takes))
 }
 
 #[cfg(test)]

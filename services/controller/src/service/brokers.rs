@@ -1,9 +1,9 @@
 //! Drains and unregisters brokers.
 
 use crate::quorum::Quorum;
+use thalweg_core::metadata::Command;
 use thalweg_core::metadata::balance::stuck_drains;
 use thalweg_core::metadata::command::{BrokerRef, DrainBroker};
-use thalweg_core::metadata::{Command, MetadataImage};
 use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1;
@@ -25,7 +25,7 @@ impl Brokers {
         let command = Command::DrainBroker(DrainBroker { id, cancel: request.cancel });
         let (version, _) = self.quorum.propose(&command).await?;
         let image = self.quorum.published().image();
-        let left = replicas_of(&image, id);
+        let left = image.replicas_of(id);
         let stuck = stuck_drains(&image).remove(&id).unwrap_or_default();
         tracing::info!(broker = %id, cancel = request.cancel, replicas = left, "broker is to be drained");
         Ok(v1::DrainBrokerResponse {
@@ -50,7 +50,7 @@ impl Brokers {
             let message = format!("broker {id} is alive at {}; stop it first", known.internal_endpoint);
             return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("broker_id"));
         }
-        let left = replicas_of(&image, id);
+        let left = image.replicas_of(id);
         if left > 0 {
             let message =
                 format!("broker {id} holds {left} replicas; drain it first, or delete their topics");
@@ -61,9 +61,4 @@ impl Brokers {
         tracing::info!(broker = %id, "broker unregistered");
         Ok(v1::UnregisterBrokerResponse { metadata_version: version.get() })
     }
-}
-
-fn replicas_of(image: &MetadataImage, broker: BrokerId) -> usize {
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
-    partitions.filter(|partition| partition.replicas.contains(&broker)).count()
 }

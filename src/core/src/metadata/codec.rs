@@ -2,6 +2,7 @@
 //! new format.
 
 use super::command::Command;
+use super::counts::PartitionCounts;
 use super::features::FeatureLevels;
 use super::history::Leadership;
 use super::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage, TopicImage};
@@ -207,10 +208,9 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
     let brokers: BTreeMap<_, _> = stored.brokers.into_iter().map(|broker| (broker.id, broker)).collect();
     let mut topics = OrdMap::new();
     let mut topic_names = OrdMap::new();
-    let (mut partition_count, mut without_isr_count) = (0, 0);
+    let mut counts = PartitionCounts::default();
     for topic in stored.topics {
-        partition_count += topic.partitions.len();
-        without_isr_count += topic.partitions.iter().filter(|partition| partition.isr.is_empty()).count();
+        counts.add(&topic.partitions);
         topic_names.insert(topic.id, topic.name.clone());
         let topic = TopicImage {
             id: topic.id,
@@ -240,14 +240,13 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         brokers: Arc::new(brokers),
         topics,
         topic_names,
-        partition_count,
+        counts,
         next_producer_id: stored.next_producer_id,
         controllers: Arc::new(stored.controllers.into_iter().collect()),
         coordinators: Arc::new(coordinators),
         leases: Arc::new(leases),
         leaderships: stored.leaderships,
         recovered: stored.recovered,
-        without_isr_count,
         access: AccessImage::from_stored(stored.access),
     };
     invariants::check(&image)?;

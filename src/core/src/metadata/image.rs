@@ -1,5 +1,6 @@
 //! The cluster's metadata at one version: an immutable value that is cheap to clone.
 
+use super::counts::PartitionCounts;
 use super::history::Leadership;
 use super::limits::MAX_HOST_LEN;
 pub use super::partition::PartitionImage;
@@ -179,7 +180,7 @@ pub struct MetadataImage {
     pub(super) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     pub(super) topics: OrdMap<TopicName, Arc<TopicImage>>,
     pub(super) topic_names: OrdMap<TopicId, TopicName>,
-    pub(super) partition_count: usize,
+    pub(super) counts: PartitionCounts,
     pub(super) next_producer_id: i64,
     pub(super) controllers: Arc<BTreeMap<NodeId, Endpoint>>,
     pub(super) coordinators: Arc<BTreeMap<CoordinatorId, Arc<CoordinatorRegistration>>>,
@@ -187,7 +188,6 @@ pub struct MetadataImage {
     pub(super) leaderships: Arc<Vec<Leadership>>,
     /// The version at which the last recovery began.
     pub(super) recovered: MetadataVersion,
-    pub(super) without_isr_count: usize,
     pub(super) access: AccessImage,
 }
 
@@ -290,26 +290,29 @@ impl MetadataImage {
 
     /// The number of partitions of all topics.
     pub fn partition_count(&self) -> usize {
-        self.partition_count
+        self.counts.all
+    }
+
+    /// How many partitions are in which state, and on which broker.
+    pub fn counts(&self) -> &PartitionCounts {
+        &self.counts
     }
 
     /// The number of partitions without an ISR. The ISR of a partition is unknown after the metadata was
     /// restored from an older copy, and after the topic was restored.
     pub fn without_isr_count(&self) -> usize {
-        self.without_isr_count
+        self.counts.without_isr
     }
 
     /// The number of partitions that the broker leads. A broker that has asked to stop may stop when this
     /// number is 0.
     pub fn leaderships_of(&self, broker: BrokerId) -> usize {
-        let partitions = self.topics().flat_map(|topic| topic.partitions.iter());
-        partitions.filter(|partition| partition.leader == broker).count()
+        self.counts.of(broker).leaderships
     }
 
     /// The number of replicas that the broker holds or is getting. A drain is complete when this number is 0.
     pub fn replicas_of(&self, broker: BrokerId) -> usize {
-        let partitions = self.topics().flat_map(|topic| topic.partitions.iter());
-        partitions.filter(|partition| partition.replicas.contains(&broker)).count()
+        self.counts.of(broker).replicas
     }
 
     /// The reassignments in progress, ordered by topic and partition.
@@ -318,7 +321,7 @@ impl MetadataImage {
     ) -> impl Iterator<Item = (&Arc<TopicImage>, PartitionId, &Arc<PartitionImage>)> {
         let all =
             self.topics().flat_map(|topic| topic.partitions().map(move |(id, image)| (topic, id, image)));
-        all.filter(|(_, _, partition)| partition.is_reassigning())
+        all.filter(|(_, _, partition)| partition.is_reassigning()).take(self.counts.reassigning)
     }
 
     /// The topics that differ between an older image and this one. The cost depends on the number of differences,

@@ -1,6 +1,7 @@
 //! Properties that every valid image has, whatever commands made it. Checked after a snapshot is read, and in
 //! tests.
 
+use super::counts::PartitionCounts;
 use super::image::{MetadataImage, PartitionImage, TopicImage};
 use super::limits::{
     MAX_BROKERS, MAX_CONTROLLERS, MAX_COORDINATORS, MAX_LEADERSHIPS, MAX_NEEDED_LOG_DIRS, MAX_PARTITIONS,
@@ -60,16 +61,10 @@ pub fn check(image: &MetadataImage) -> Result<(), Violation> {
         ensure!(topic.id != TopicId::default(), "topic {name} has no id");
         check_topic(image, topic)?;
     }
-    let partitions: usize = image.topics().map(|topic| topic.partitions.len()).sum();
-    ensure!(partitions == image.partition_count, "{partitions} partitions, not {}", image.partition_count);
-    ensure!(partitions <= MAX_PARTITIONS, "{partitions} partitions");
-    let all = image.topics().flat_map(|topic| &topic.partitions);
-    let without_isr_count = all.filter(|partition| partition.isr.is_empty()).count();
-    ensure!(
-        without_isr_count == image.without_isr_count,
-        "{without_isr_count} partitions have no ISR, not {}",
-        image.without_isr_count
-    );
+    let mut counts = PartitionCounts::default();
+    image.topics().for_each(|topic| counts.add(&topic.partitions));
+    ensure!(counts == image.counts, "the partitions add up to {counts:?}, not {:?}", image.counts);
+    ensure!(counts.all <= MAX_PARTITIONS, "{} partitions", counts.all);
     ensure!(image.leaderships.len() <= MAX_LEADERSHIPS, "{} leaderships", image.leaderships.len());
     ensure!(image.leaderships.is_sorted_by(|a, b| a.after < b.after), "the leaderships are not in order");
     check_coordinators(image)?;

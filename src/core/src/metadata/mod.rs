@@ -12,6 +12,7 @@ mod apply;
 pub mod balance;
 pub mod codec;
 pub mod command;
+mod counts;
 mod election;
 pub mod election_count;
 pub mod features;
@@ -29,6 +30,7 @@ mod tests;
 
 pub use apply::{apply, dry_run};
 pub use command::{Command, Refusal, Response};
+pub use counts::{BrokerCounts, PartitionCounts};
 pub use features::FeatureLevels;
 pub use history::{Continuity, LeadershipId, Position};
 pub use image::{BrokerRegistration, Changes, Endpoint, MetadataImage, PartitionImage, TopicImage};

@@ -237,8 +237,7 @@ fn put_changes(image: &mut MetadataImage, changes: Vec<TopicChanges>) {
         let topic = Arc::make_mut(topic);
         for (index, partition) in partitions {
             if let Some(place) = topic.partitions.get_mut(index) {
-                image.without_isr_count += usize::from(partition.isr.is_empty());
-                image.without_isr_count -= usize::from(place.isr.is_empty());
+                image.counts.replace(place, &partition);
                 *place = Arc::new(partition);
             }
         }

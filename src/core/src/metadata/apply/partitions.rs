@@ -55,8 +55,8 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreatePartitions) -> R
     };
 
     let new: Vec<_> = replicas.into_iter().map(|replicas| Arc::new(new_partition(image, replicas))).collect();
-    image.partition_count += new.len();
     if let Some(topic) = image.topics.get_mut(&name) {
+        image.counts.add(&new);
         Arc::make_mut(topic).partitions.extend(new);
     }
     reassign_shards(image, None);
@@ -181,7 +181,7 @@ pub(super) fn check_total(given: i32, field: &str) -> Result<usize, Refusal> {
 
 /// Checks whether the cluster has room for this number of additional partitions.
 pub(super) fn check_room(image: &MetadataImage, added: usize, field: &str) -> Result<(), Refusal> {
-    let (held, (_, most)) = (image.partition_count, sizes_at(image.feature_level));
+    let (held, (_, most)) = (image.partition_count(), sizes_at(image.feature_level));
     if added <= most.saturating_sub(held) {
         return Ok(());
     }

@@ -203,10 +203,10 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
             Some(_) => {}
         }
     }
-    image.partition_count += topic.partitions.len() - known;
-    let waiting = |topic: &TopicImage| topic.partitions.iter().filter(|one| one.isr.is_empty()).count();
-    let waited = image.topic_by_id(topic.id).map_or(0, |before| waiting(before));
-    image.without_isr_count = image.without_isr_count + waiting(&topic) - waited;
+    image.counts.add(&topic.partitions);
+    if let Some(before) = image.topic_by_id(topic.id).map(Arc::clone) {
+        image.counts.remove(&before.partitions);
+    }
     image.topic_names.insert(topic.id, topic.name.clone());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
     super::coordinators::reassign_shards(image, None);

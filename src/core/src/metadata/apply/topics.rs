@@ -42,7 +42,7 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
 
     let partitions: Vec<_> =
         replicas.into_iter().map(|replicas| Arc::new(new_partition(image, replicas))).collect();
-    image.partition_count += partitions.len();
+    image.counts.add(&partitions);
     let topic = TopicImage {
         id: command.id,
         name: command.name.clone(),
@@ -71,8 +71,7 @@ pub(super) fn delete(image: &mut MetadataImage, command: &DeleteTopic) -> Result
         let message = format!("topic \"{}\" is internal and cannot be deleted", topic.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "name", message));
     }
-    image.partition_count = image.partition_count.saturating_sub(topic.partitions.len());
-    image.without_isr_count -= topic.partitions.iter().filter(|partition| partition.isr.is_empty()).count();
+    image.counts.remove(&topic.partitions);
     image.topic_names.remove(&topic.id);
     image.topics.remove(&topic.name);
     reassign_shards(image, None);

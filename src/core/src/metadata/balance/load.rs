@@ -48,25 +48,19 @@ impl<'a> Load<'a> {
             active: broker.is_active(),
             takes: broker.takes_replicas(),
             draining: broker.draining,
-            replicas: 0,
-            preferred: 0,
+            replicas: image.counts().of(broker.id).target_replicas,
+            preferred: image.counts().of(broker.id).target_preferred,
             incoming: 0,
         };
         let brokers = image.brokers().map(|registration| (registration.id, broker(registration))).collect();
         let mut load = Load { brokers, under_way: 0 };
-        for partition in image.topics().flat_map(|topic| topic.partitions.iter()) {
-            load.count(partition);
+        for (_, _, partition) in image.reassignments() {
+            load.count_incoming(partition);
         }
         load
     }
 
-    fn count(&mut self, partition: &PartitionImage) {
-        for (place, id) in partition.target_replicas().enumerate() {
-            if let Some(broker) = self.brokers.get_mut(&id) {
-                broker.replicas += 1;
-                broker.preferred += usize::from(place == 0);
-            }
-        }
+    fn count_incoming(&mut self, partition: &PartitionImage) {
         let mut moving = false;
         for id in partition.adding.iter().filter(|id| !partition.isr.contains(id)) {
             if let Some(broker) = self.brokers.get_mut(id) {

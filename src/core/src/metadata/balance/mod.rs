@@ -134,6 +134,9 @@ pub fn leader_imbalance(image: &MetadataImage, tolerance_percent: u32) -> Vec<To
         all: usize,
         elsewhere: Vec<TopicPartition>,
     }
+    if image.counts().not_preferred == 0 {
+        return Vec::new();
+    }
     let mut brokers: BTreeMap<BrokerId, Preferred> =
         image.active_brokers().map(|broker| (broker.id, Preferred::default())).collect();
     for topic in image.topics() {

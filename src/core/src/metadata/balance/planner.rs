@@ -50,7 +50,8 @@ impl<'a> Planner<'a> {
     /// first.
     fn lacks_replicas(&self) -> bool {
         let mut partitions = self.image.topics().flat_map(|topic| topic.partitions.iter());
-        partitions.any(|partition| self.lacks_a_replica(partition))
+        self.image.counts().under_replicated > 0
+            && partitions.any(|partition| self.lacks_a_replica(partition))
     }
 
     fn lacks_a_replica(&self, partition: &PartitionImage) -> bool {
@@ -243,6 +244,9 @@ impl<'a> Planner<'a> {
     /// partitions.
     fn balance_preferred_leaders(&mut self) {
         let share = self.load.share(|broker| broker.preferred, self.limits.tolerance_percent);
+        if self.load.receivers().all(|broker| (share.low..=share.high).contains(&broker.preferred)) {
+            return;
+        }
         let firsts =
             |load: &Load<'_>, id| load.get(id).filter(|broker| broker.takes).map(|broker| broker.preferred);
         let image = self.image;

@@ -1,0 +1,85 @@
+//! Numbers of partitions, for the cluster and for each broker. Each command updates them, so nobody has to visit all
+//! partitions to learn that nothing is wrong.
+
+use super::PartitionImage;
+use crate::BrokerId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Numbers of partitions in the whole cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartitionCounts {
+    /// All partitions.
+    pub all: usize,
+    /// Partitions without a leader.
+    pub offline: usize,
+    /// Partitions without an ISR.
+    pub without_isr: usize,
+    /// Partitions of which [`PartitionImage::is_under_replicated`] holds.
+    pub under_replicated: usize,
+    /// Partitions with a reassignment in progress.
+    pub reassigning: usize,
+    /// Partitions that are not led by their preferred leader, including those without a leader.
+    pub not_preferred: usize,
+    /// Has no entry whose numbers are all 0, so that equal counts compare equal.
+    brokers: Arc<BTreeMap<BrokerId, BrokerCounts>>,
+}
+
+/// Numbers of partitions on one broker.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BrokerCounts {
+    /// Partitions that the broker leads.
+    pub leaderships: usize,
+    /// Replicas that the broker holds or is getting.
+    pub replicas: usize,
+    /// Replicas that the broker holds when all reassignments have ended.
+    pub target_replicas: usize,
+    /// Partitions whose preferred leader the broker is when all reassignments have ended.
+    pub target_preferred: usize,
+}
+
+impl PartitionCounts {
+    /// The numbers of one broker.
+    pub fn of(&self, broker: BrokerId) -> BrokerCounts {
+        self.brokers.get(&broker).copied().unwrap_or_default()
+    }
+
+    /// Counts partitions that are added to the metadata.
+    pub(super) fn add(&mut self, partitions: &[Arc<PartitionImage>]) {
+        partitions.iter().for_each(|partition| self.change(partition, 1));
+    }
+
+    /// Stops counting partitions that are removed from the metadata.
+    pub(super) fn remove(&mut self, partitions: &[Arc<PartitionImage>]) {
+        partitions.iter().for_each(|partition| self.change(partition, -1));
+    }
+
+    /// Counts the new state of a partition instead of the old one.
+    pub(super) fn replace(&mut self, old: &PartitionImage, new: &PartitionImage) {
+        self.change(new, 1);
+        self.change(old, -1);
+    }
+
+    fn change(&mut self, partition: &PartitionImage, by: isize) {
+        let count = |number: &mut usize, holds: bool| {
+            *number = number.saturating_add_signed(if holds { by } else { 0 });
+        };
+        count(&mut self.all, true);
+        count(&mut self.offline, !partition.is_online());
+        count(&mut self.without_isr, partition.isr.is_empty());
+        count(&mut self.under_replicated, partition.is_under_replicated());
+        count(&mut self.reassigning, partition.is_reassigning());
+        count(&mut self.not_preferred, partition.leader != partition.preferred_leader());
+        let (brokers, preferred) = (Arc::make_mut(&mut self.brokers), partition.target_replicas().next());
+        for id in &partition.replicas {
+            let broker = brokers.entry(*id).or_default();
+            count(&mut broker.leaderships, partition.leader == *id);
+            count(&mut broker.replicas, true);
+            count(&mut broker.target_replicas, !partition.removing.contains(id));
+            count(&mut broker.target_preferred, preferred == Some(*id));
+            if broker.replicas == 0 {
+                brokers.remove(id);
+            }
+        }
+    }
+}
