@@ -14,12 +14,13 @@ use crate::journal::{Journal, WriteError};
 use crate::log::Log;
 use crate::open_files::FileRoom;
 use crate::reclaim::Reclaimer;
+use crate::registry::Registry;
 use crate::state_file::StateFileError;
 use crate::storage::Storage;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{Offset, TopicPartition};
@@ -36,6 +37,7 @@ pub(crate) struct Volume {
     pub disk_space: DiskSpace,
     pub first_batches: FirstBatchFile,
     pub file_room: Arc<FileRoom>,
+    pub registry: Registry,
     failure: OnceLock<String>,
     observer: OnceLock<FlushObserver>,
     syncs: Mutex<Syncs>,
@@ -45,7 +47,6 @@ pub(crate) struct Volume {
     damaged: AtomicBool,
     /// Called when damage is found.
     damage_callback: OnceLock<Callback>,
-    logs: Mutex<BTreeMap<TopicPartition, Weak<Log>>>,
     /// The checkpoints as they were last written. The lock also makes sure that an older state never replaces
     /// a newer one.
     checkpoints: Mutex<BTreeMap<&'static str, Vec<PartitionOffset>>>,
@@ -66,7 +67,7 @@ impl Volume {
         let disk_space = DiskSpace::new(Arc::clone(&storage), &path);
         let journal = Journal::new(Arc::clone(&storage), &path, secret, disk_space.largest_file());
         let (failure, observer, failure_callback) = (OnceLock::new(), OnceLock::new(), Mutex::default());
-        let (syncs, logs, checkpoints) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let (syncs, checkpoints) = (Mutex::default(), Mutex::default());
         Arc::new(Volume {
             first_batches: FirstBatchFile::new(Arc::clone(&storage), &path),
             storage,
@@ -82,7 +83,7 @@ impl Volume {
             failure_callback,
             damaged: AtomicBool::new(false),
             damage_callback: OnceLock::new(),
-            logs,
+            registry: Registry::default(),
             checkpoints,
         })
     }
@@ -180,38 +181,38 @@ impl Volume {
         self.failure_callback.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn register(&self, log: &Arc<Log>) {
-        self.registry().insert(log.topic_partition().clone(), Arc::downgrade(log));
-    }
-
     pub fn forget(&self, partition: &TopicPartition) {
-        self.registry().remove(partition);
+        self.registry.forget(partition);
     }
 
     /// The number of logs.
     pub fn log_count(&self) -> usize {
-        self.registry().len()
+        self.registry.all.len()
     }
 
     pub fn logs(&self) -> Vec<Arc<Log>> {
-        self.registry().values().filter_map(Weak::upgrade).collect()
-    }
-
-    fn registry(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, Weak<Log>>> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.all.logs()
     }
 
     /// Writes the offsets below which all records are stable.
     pub fn write_recovery_points(&self) -> Result<(), StateFileError> {
-        self.write(RECOVERY_POINT_CHECKPOINT, Log::recovery_point)
+        self.write_some(RECOVERY_POINT_CHECKPOINT, |log| Some(log.recovery_point()))
     }
 
+    /// Writes the first readable offsets. A log that is left out starts at 0.
     pub fn write_log_starts(&self) -> Result<(), StateFileError> {
-        self.write(LOG_START_CHECKPOINT, Log::log_start_offset)
+        self.write_above_zero(LOG_START_CHECKPOINT, Log::log_start_offset)
     }
 
+    /// Writes the high watermarks. That of a log that is left out is 0.
     pub fn write_high_watermarks(&self) -> Result<(), StateFileError> {
-        self.write(HIGH_WATERMARK_CHECKPOINT, Log::stable_high_watermark)
+        self.write_above_zero(HIGH_WATERMARK_CHECKPOINT, Log::stable_high_watermark)
+    }
+
+    /// The number of high watermarks that were last written.
+    pub fn stored_high_watermarks(&self) -> usize {
+        let written = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+        written.get(HIGH_WATERMARK_CHECKPOINT).map_or(0, Vec::len)
     }
 
     /// Writes the offsets below which the logs are compacted. Logs that were never compacted are left out.
@@ -236,8 +237,12 @@ impl Volume {
         written.insert(CLEANER_CHECKPOINT, Vec::new());
     }
 
-    fn write(&self, name: &'static str, offset: impl Fn(&Log) -> Offset) -> Result<(), StateFileError> {
-        self.write_some(name, |log| Some(offset(log)))
+    fn write_above_zero(
+        &self,
+        name: &'static str,
+        offset: impl Fn(&Log) -> Offset,
+    ) -> Result<(), StateFileError> {
+        self.write_some(name, |log| Some(offset(log)).filter(|offset| *offset > Offset::ZERO))
     }
 
     fn write_some(
@@ -375,10 +380,9 @@ impl Volume {
     /// whether this helps the journal. It does not while all these logs are being deleted. The deletion wakes
     /// the committer later.
     pub fn logs_to_sync(&self, names: &[TopicPartition]) -> (Vec<Arc<Log>>, bool) {
-        let registry = self.registry();
         let (mut logs, mut helps_journal) = (Vec::with_capacity(names.len()), false);
         for name in names {
-            match registry.get(name).map(Weak::upgrade) {
+            match self.registry.all.get(name).map(|log| log.upgrade()) {
                 Some(Some(log)) if !log.is_deleted() => logs.push(log),
                 Some(_) => continue,
                 None => self.journal.segments_synced(name),

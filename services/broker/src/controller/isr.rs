@@ -13,10 +13,15 @@ use thalweg_partition::replicas::leader_state::{JOIN_HOLD, Outcome};
 use thalweg_partition::replicas::{IsrProposal, Partition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_runtime::blocking;
 use tokio::time::Instant;
 
 /// The pause before a failed change is requested again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The periodic round checks this many partitions at a time, and then pauses, so that requests do not wait for it.
+const CHECKED_AT_ONCE: usize = 256;
+/// The pause between two parts of a round.
+const ROUND_PAUSE: Duration = Duration::from_millis(1);
 
 type Key = (TopicId, PartitionId);
 type Partitions = HashMap<Key, Arc<Partition>>;
@@ -40,6 +45,8 @@ pub async fn run(node: Arc<Node>) {
     };
     let mut applied = node.engine.replicas.watch();
     let mut next_round = Instant::now() + every;
+    // The partitions that the current round has not checked yet, and when it continues.
+    let (mut unchecked, mut next_part) = (Vec::new(), Instant::now());
     loop {
         let retry_at = updater.retry_at;
         let partitions = tokio::select! {
@@ -49,9 +56,15 @@ pub async fn run(node: Arc<Node>) {
                 Ok(()) => std::mem::take(&mut updater.waiting),
                 Err(_) => return,
             },
-            () = tokio::time::sleep_until(next_round) => {
-                next_round = Instant::now() + every;
-                node.engine.replicas.led_partitions().into_iter().map(|led| (key(&led), led)).collect()
+            () = tokio::time::sleep_until(if unchecked.is_empty() { next_round } else { next_part }) => {
+                if unchecked.is_empty() {
+                    next_round = Instant::now() + every;
+                    let replicas = Arc::clone(&node.engine.replicas);
+                    unchecked = blocking::run(move || replicas.led_partitions()).await.unwrap_or_default();
+                }
+                next_part = Instant::now() + ROUND_PAUSE;
+                let part = unchecked.drain(unchecked.len().saturating_sub(CHECKED_AT_ONCE)..);
+                part.map(|led| (key(&led), led)).collect()
             }
             () = tokio::time::sleep_until(retry_at.unwrap_or(next_round)), if retry_at.is_some() => {
                 updater.retry_at = None;

@@ -297,7 +297,10 @@ impl Log {
         }
         appender.since_flush = appender.since_flush.saturating_add((end.get() - before.get()).unsigned_abs());
         appender.active.record_write(written, now);
-        appender.dirty_since.get_or_insert(now);
+        if appender.dirty_since.is_none() {
+            appender.dirty_since = Some(now);
+            self.list_as_cached(appender);
+        }
         appender.busy = true;
         // Publish the new end last: a reader that sees it may read up to it.
         self.log_end.store(end.get(), Ordering::Release);

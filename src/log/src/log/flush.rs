@@ -1,6 +1,6 @@
 //! Makes appended records stable.
 
-use super::{Lifecycle, Log};
+use super::{Appender, Lifecycle, Log};
 use crate::committer::FlushListener;
 use crate::error::StorageError;
 use crate::journal::Frame;
@@ -243,15 +243,28 @@ impl Log {
         self.volume.forget_journaled(&[self.topic_partition()])
     }
 
-    /// With write caching: requests a sync if the oldest unsynced record is older than `flush.ms`. Takes no
-    /// lock if the log is fully synced.
-    pub(crate) fn flush_if_due(&self, now: Timestamp) {
-        if self.flushed_offset() >= self.log_end_offset() {
-            return;
+    /// Lets the periodic work call [`Log::flush_if_due`], if the log has `flush.ms` and unsynced records.
+    pub(super) fn list_as_cached(&self, appender: &mut Appender) {
+        if !appender.is_listed_as_cached && appender.dirty_since.is_some() && self.config().flush_ms.is_some()
+        {
+            appender.is_listed_as_cached = true;
+            self.volume.registry.add_cached(&self.me);
         }
-        let Some(limit) = self.config().flush_ms else { return };
-        let due = self.appender().dirty_since.is_some_and(|since| now.millis_since(since) >= limit);
-        if due {
+    }
+
+    /// Requests a sync if the oldest unsynced record is older than `flush.ms`. Call this for each log that is taken
+    /// from the registry's cached logs. The log returns to them until it is synced.
+    pub(crate) fn flush_if_due(&self, now: Timestamp) {
+        let mut appender = self.appender();
+        appender.is_listed_as_cached = false;
+        if self.lifecycle() == Lifecycle::Deleted || self.flushed_offset() >= self.log_end_offset() {
+            // The unsynced records may have been truncated.
+            appender.dirty_since = None;
+        }
+        self.list_as_cached(&mut appender);
+        let waited = appender.dirty_since.map(|since| now.millis_since(since));
+        drop(appender);
+        if waited.zip(self.config().flush_ms).is_some_and(|(waited, limit)| waited >= limit) {
             self.request_flush();
         }
     }

@@ -140,6 +140,8 @@ struct Appender {
     since_flush: u64,
     /// When the oldest unsynced record was appended.
     dirty_since: Option<Timestamp>,
+    /// Whether the directory's registry lists the log as one that waits for `flush.ms`.
+    is_listed_as_cached: bool,
     /// Whether anything was appended since the last housekeeping.
     busy: bool,
     /// When the active segment was created, or when the log was opened.
@@ -264,8 +266,17 @@ impl Log {
     /// Replaces the configuration. The new values apply from the next append or housekeeping on, except
     /// `index.interval.bytes`, which applies from the next segment on.
     pub fn update_config(&self, config: LogConfig) {
-        self.was_compacted.fetch_or(config.cleanup_compact, Ordering::AcqRel);
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        if config.cleanup_compact && !self.was_compacted.swap(true, Ordering::AcqRel) && !self.is_deleted() {
+            self.volume.registry.compacted.insert(self.topic_partition(), &self.me);
+        }
+        let flush_ms = config.flush_ms;
+        let before = std::mem::replace(
+            &mut *self.config.write().unwrap_or_else(PoisonError::into_inner),
+            Arc::new(config),
+        );
+        if before.flush_ms.is_none() && flush_ms.is_some() {
+            self.list_as_cached(&mut self.appender());
+        }
     }
 
     /// Bytes of batches in all segments.

@@ -153,6 +153,7 @@ impl Log {
             unsynced: Vec::new(),
             since_flush: 0,
             dirty_since: None,
+            is_listed_as_cached: false,
             busy: false,
             active_since: *now,
             first_written: None,
@@ -192,6 +193,7 @@ impl Log {
             unsynced: Vec::new(),
             since_flush: 0,
             dirty_since: None,
+            is_listed_as_cached: false,
             busy: false,
             active_since: *now,
             first_written: None,
@@ -253,7 +255,10 @@ fn assemble(
         listener: RwLock::new(None),
         report,
     });
-    volume.register(&log);
+    volume.registry.all.insert(log.topic_partition(), &log.me);
+    if was_compacted {
+        volume.registry.compacted.insert(log.topic_partition(), &log.me);
+    }
     if log.is_unconfirmed() {
         volume.ask_for_repair();
     }

@@ -16,12 +16,13 @@ impl LogManager {
         let moment = now.into();
         let now = moment.steady;
         let mut best: Option<(f64, Arc<Log>, Cleanable)> = None;
-        for log in self.logs() {
+        for log in self.dirs.iter().flat_map(|dir| dir.volume.registry.compacted.logs()) {
             if self.closed.load(Ordering::Acquire) {
                 return None;
             }
             // The claim is released below, except for the log that the job gets.
-            if log.is_uncleanable()
+            if log.is_deleted()
+                || log.is_uncleanable()
                 || log.is_cleaning_postponed(now)
                 || !log.config().cleanup_compact
                 || !log.claim_cleaning()

@@ -5,8 +5,8 @@ use crate::data_dir::{self, LastShutdown, LockError};
 use crate::disk_space;
 use crate::error::{OpenError, StorageError};
 use crate::log::Log;
-use crate::manager::parallel::for_all;
 use crate::meta_properties::MetaProperties;
+use crate::parallel::for_all;
 use crate::state_file::{StateFileError, StateFileErrorKind};
 use crate::storage::{BatchedStorage, DirLock, Storage};
 use crate::uuid_text::DirectoryId;
@@ -173,7 +173,7 @@ impl DataDir {
             let batch = BatchedStorage::new(Arc::clone(&self.volume.storage));
             let mut written = Ok(());
             let write = || written = for_all(logs, threads, |log| log.close_in_batch(&batch));
-            let done = batch.finish(self.path(), write);
+            let done = batch.finish(self.path(), threads, write);
             written?;
             if done.map_err(|err| StorageError::io("sync", self.path(), err))?.is_some() {
                 // The records are on the disk already. The sync of each file reports errors that the kernel noted

@@ -1,11 +1,15 @@
 //! The periodic work on all logs: flushes that are due, retention, checkpoints, and deletion of folders.
 
 use super::LogManager;
-use super::parallel::for_all;
 use crate::log::Log;
+use crate::parallel::for_all;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Timestamp};
+
+/// The high watermarks are stored again at the earliest after a millisecond for this many lines of their files. This
+/// lengthens the default interval from 20,000 logs with records on.
+const LINES_PER_MS: usize = 4;
 
 /// When each kind of work last ran.
 #[derive(Debug, Default)]
@@ -27,13 +31,13 @@ fn is_due(last: &mut Option<Timestamp>, now: Timestamp, interval_ms: i64) -> boo
 
 impl LogManager {
     /// Requests a sync for each log whose oldest unsynced record is older than `flush.ms`. Does no I/O, but
-    /// may wait for an append in progress. Very cheap for logs that are fully synced. Call this as often as
+    /// may wait for an append in progress. Logs that are fully synced cost nothing. Call this as often as
     /// the precision of `flush.ms` requires: every 100 to 500 ms.
     pub fn flush_due(&self, now: Timestamp) {
         if self.closed.load(Ordering::Acquire) {
             return;
         }
-        for log in self.logs() {
+        for log in self.dirs.iter().flat_map(|dir| dir.volume.registry.take_cached()) {
             log.flush_if_due(now);
         }
     }
@@ -47,7 +51,7 @@ impl LogManager {
     /// has one.
     fn persist_epochs(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| log.has_unwritten_epochs());
-        let persist = |log: &Log| {
+        let persist = |log: &Arc<Log>| {
             if self.interrupted.load(Ordering::Acquire) {
                 return Ok(());
             }
@@ -72,20 +76,26 @@ impl LogManager {
         if self.closed.load(Ordering::Acquire) {
             return;
         }
+        self.flush_due(now);
+        let lines: usize = self.dirs.iter().map(|dir| dir.volume.stored_high_watermarks()).sum();
+        let for_size = i64::try_from(lines / LINES_PER_MS).unwrap_or(i64::MAX);
         let (retention, checkpoint, high_watermark) = {
             let mut last_runs = self.last_runs.lock().unwrap_or_else(PoisonError::into_inner);
             (
                 is_due(&mut last_runs.retention, now, self.config.retention_check_ms),
                 is_due(&mut last_runs.checkpoint, now, self.config.checkpoint_ms),
-                is_due(&mut last_runs.high_watermark, now, self.config.high_watermark_checkpoint_ms),
+                is_due(
+                    &mut last_runs.high_watermark,
+                    now,
+                    self.config.high_watermark_checkpoint_ms.max(for_size),
+                ),
             )
         };
-        let logs = self.logs();
+        let logs = if retention || checkpoint { self.logs() } else { Vec::new() };
         for log in &logs {
             if self.interrupted.load(Ordering::Acquire) {
                 return;
             }
-            log.flush_if_due(now);
             if retention && let Err(err) = log.apply_retention(moment) {
                 tracing::warn!(partition = %log.topic_partition(), error = %err, "retention failed");
             }

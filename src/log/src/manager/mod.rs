@@ -7,7 +7,6 @@ mod dir;
 mod disk_space;
 mod housekeeping;
 mod open;
-mod parallel;
 mod set_aside_logs;
 
 use crate::committer::Committer;

@@ -1,6 +1,7 @@
 //! [`BatchedStorage`]: writes many small files with two syncs of the file system instead of several for each file.
 
 use super::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
+use crate::parallel::for_all;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,8 +26,8 @@ impl BatchedStorage {
     }
 
     /// Runs `write`, and makes everything below `dir` stable that it has written. Returns `None` without a call of
-    /// `write` if the storage does not support batches.
-    pub fn finish(&self, dir: &Path, write: impl FnOnce()) -> io::Result<Option<()>> {
+    /// `write` if the storage does not support batches. Up to `threads` threads rename the files.
+    pub fn finish(&self, dir: &Path, threads: usize, write: impl FnOnce()) -> io::Result<Option<()>> {
         let Some(batch) = self.storage.begin_batch(dir)? else { return Ok(None) };
         write();
         batch.sync()?;
@@ -37,9 +38,7 @@ impl BatchedStorage {
         let Some(batch) = self.storage.begin_batch(dir)? else {
             return Err(io::ErrorKind::Unsupported.into());
         };
-        for (from, to) in renames {
-            self.storage.rename(&from, &to)?;
-        }
+        for_all(&renames, threads, |(from, to)| self.storage.rename(from, to))?;
         batch.sync().map(Some)
     }
 }
@@ -154,7 +153,7 @@ mod tests {
         let (storage, path) = (Arc::new(OsStorage), folder.path().join("state"));
         replace(&*storage, &path, b"old").unwrap();
         let batched = BatchedStorage::new(storage.clone());
-        let done = batched.finish(folder.path(), || {
+        let done = batched.finish(folder.path(), 2, || {
             replace(&batched, &path, b"new").unwrap();
             assert_eq!(read(&*storage, &path).unwrap().unwrap(), b"old", "nothing is stable yet");
         });

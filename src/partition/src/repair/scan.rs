@@ -15,6 +15,8 @@ const STEP_BYTES: usize = 256 << 10;
 /// The pause between two rounds.
 const BETWEEN_ROUNDS: Duration = Duration::from_secs(600);
 
+/// The pause after each partition. Without it, many empty partitions would keep a processor busy.
+const BETWEEN_PARTITIONS: Duration = Duration::from_millis(1);
 /// The pause before the next look for replicas if there are none.
 const UNTIL_ASSIGNED: Duration = Duration::from_secs(1);
 
@@ -55,6 +57,7 @@ pub async fn scan(engine: Arc<Engine>, rate: u64) {
                 }
                 for partition in partitions {
                     check(&engine, &partition, rate).await;
+                    tokio::time::sleep(BETWEEN_PARTITIONS).await;
                 }
             }
             if checked.is_empty() {

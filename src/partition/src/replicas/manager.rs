@@ -230,17 +230,17 @@ impl ReplicaManager {
     }
 
     /// Saves the metadata that the partitions here have reached, unless it is saved already. Blocks for file
-    /// I/O.
-    pub fn save_metadata(&self) {
+    /// I/O. Returns the number of partitions in that metadata.
+    pub fn save_metadata(&self) -> usize {
         let image = Arc::clone(&self.applied.lock().unwrap_or_else(PoisonError::into_inner));
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
-        if image.version() <= *saved {
-            return;
+        if image.version() > *saved {
+            match self.logs.save_metadata(&encode_image(&image)) {
+                Ok(()) => *saved = image.version(),
+                Err(error) => tracing::warn!(%error, "the metadata could not be saved beside the logs"),
+            }
         }
-        match self.logs.save_metadata(&encode_image(&image)) {
-            Ok(()) => *saved = image.version(),
-            Err(error) => tracing::warn!(%error, "the metadata could not be saved beside the logs"),
-        }
+        image.partition_count()
     }
 
     /// Updates the partitions of one topic in the table. Adds partitions that must be opened to `missing`,
