@@ -1,6 +1,7 @@
 //! Tests of the streaming calls, long polling, health checks and reflection.
 
 mod backpressure;
+mod busy_sender;
 mod discovery;
 mod fetch_stream;
 mod idempotence;

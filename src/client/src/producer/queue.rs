@@ -36,6 +36,8 @@ pub(crate) struct QueueState {
     /// The size of records without a key since the sticky partition last changed, in bytes.
     pub(crate) sticky_bytes: usize,
     pub(crate) owner: LaneOwner,
+    /// Whether the sender found nothing to send, and no batch is in flight. Then no answer will wake the sender.
+    is_idle: bool,
     /// Why the queue accepts no more records, if it is closed.
     closed: Option<DeliveryError>,
 }
@@ -78,6 +80,7 @@ impl PartitionQueue {
             ready: VecDeque::new(),
             sticky_bytes: 0,
             owner: LaneOwner::Unused,
+            is_idle: true,
             closed: None,
         };
         Arc::new(PartitionQueue {
@@ -205,6 +208,7 @@ impl QueueState {
 
     /// Takes the oldest batch that can be sent now. `idle` means that the partition has no batch in flight.
     pub(crate) fn drain(&mut self, now: Instant, linger: Duration, idle: bool) -> Drained<Batch> {
+        self.is_idle = idle;
         if self.ready.is_empty() {
             let Some(open) = &self.open else { return Drained::Empty };
             let due = open.created + linger;
@@ -217,7 +221,23 @@ impl QueueState {
             }
             self.close_open();
         }
+        self.is_idle &= self.ready.is_empty();
         self.ready.pop_front().map_or(Drained::Empty, Drained::Batch)
+    }
+
+    /// Tells the partition's task that a batch was opened.
+    ///
+    /// Tokio runs a woken task on the thread that woke it, when the running task yields. A task that sends in a loop
+    /// yields only when the buffer memory is full, and nothing would be sent until then. A newer task pushes the woken
+    /// one into the queue from which idle threads take work.
+    pub(crate) fn signal_new_batch(&mut self) {
+        self.owner.signal();
+        if !self.ready.is_empty()
+            && std::mem::take(&mut self.is_idle)
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async {});
+        }
     }
 
     /// Removes the batches that are older than `limit`.

@@ -256,7 +256,7 @@ impl Shared {
                         state.trace(span);
                     }
                     state.close_full(self.config.effective_batch_size());
-                    state.owner.signal();
+                    state.signal_new_batch();
                     delivery
                 }
                 Err(QueueClosed(why)) => return Err(Obstacle::Final(closed(record.topic, partition, &why))),
