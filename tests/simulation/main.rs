@@ -156,6 +156,7 @@ fn is_loss(anomaly: &str) -> bool {
         Kind::TornTransaction,
         Kind::CopiedTwice,
         Kind::ForbiddenRead,
+        Kind::ForbiddenWrite,
         Kind::RefusedRight,
     ];
     kinds.iter().any(|kind| anomaly.starts_with(kind.name()))

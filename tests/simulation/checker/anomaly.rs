@@ -50,6 +50,8 @@ pub enum Kind {
     CopiedTwice,
     /// A broker let a client read without the right.
     ForbiddenRead,
+    /// A broker let a client write without the right.
+    ForbiddenWrite,
     /// A broker refused a client that had the right.
     RefusedRight,
     /// Some time after the faults have ended, a partition still cannot be written or read to its end.
@@ -81,6 +83,7 @@ impl Kind {
             Kind::TornTransaction => "torn-transaction",
             Kind::CopiedTwice => "copied-twice",
             Kind::ForbiddenRead => "forbidden-read",
+            Kind::ForbiddenWrite => "forbidden-write",
             Kind::RefusedRight => "refused-right",
             Kind::NotHealed => "not-healed",
         }

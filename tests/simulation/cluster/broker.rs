@@ -3,7 +3,7 @@
 use crate::credentials::ADMIN_TOKEN;
 use crate::net;
 use crate::{determinism, net::ADDRESS};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -34,11 +34,15 @@ pub struct BrokerNode {
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
     running: Rc<RefCell<Option<Running>>>,
+    /// How many of its processes have become ready.
+    processes: Rc<Cell<usize>>,
 }
 
 /// The parts of the running process that the simulation may read.
 #[derive(Clone)]
 pub struct Running {
+    /// Distinguishes the processes of one broker.
+    pub number: usize,
     /// The replicas.
     pub replicas: Arc<ReplicaManager>,
     /// The broker's view of the cluster metadata.
@@ -69,7 +73,15 @@ impl BrokerNode {
     /// Creates a broker with an empty disk.
     pub fn new(id: i32, name: String, controllers: Vec<String>, seed: u64) -> BrokerNode {
         let disk = Rc::new(RefCell::new(SimStorage::new(seed)));
-        BrokerNode { id, name, controllers, disk, clock: SimClock::default(), running: Rc::default() }
+        BrokerNode {
+            id,
+            name,
+            controllers,
+            disk,
+            clock: SimClock::default(),
+            running: Rc::default(),
+            processes: Rc::default(),
+        }
     }
 
     /// Returns the wall clock.
@@ -148,7 +160,8 @@ impl BrokerNode {
         let broker =
             Broker::start_with(config, seams, Shutdown::new()).await.map_err(|error| text(&error))?;
         let (replicas, metadata) = (Arc::clone(broker.replicas()), Arc::clone(broker.metadata()));
-        self.running.replace(Some(Running { replicas, metadata }));
+        self.processes.set(self.processes.get() + 1);
+        self.running.replace(Some(Running { number: self.processes.get(), replicas, metadata }));
         broker.join().await.map_err(|error| text(&error))
     }
 }

@@ -1,27 +1,33 @@
-//! A guest whose right to read a topic is given and taken away. No broker may let it read after the broker's own metadata
-//! forbids it, or refuse it while the metadata allows it.
+//! A guest whose rights to read and write are given and taken away. No broker may let it read or write after the broker's
+//! own metadata forbids it, or refuse it while the metadata allows it. Its open streams must end within a second.
 
 use super::connect;
 use crate::checker::{Anomaly, Kind};
 use crate::cluster::BrokerNode;
-use crate::credentials::with_token;
+use crate::credentials::{KnownChannel, with_token};
 use crate::net;
 use crate::run_state::{Phase, RunState, TOPICS, number};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{Client, proto};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use tokio::time::{sleep, timeout};
+use tonic::{Status, Streaming};
 
 const GUEST: &str = "user:guest";
 const TOPIC: &str = TOPICS[0].name;
-/// Time limit of a read.
-const READ: Duration = Duration::from_secs(2);
-/// The pause between two reads.
+/// The topic to which the guest writes. It does not exist, so the records of the checker stay as they are. Only a caller
+/// with the right learns that.
+const MISSING_TOPIC: &str = "missing";
+/// Time limit of a call.
+const CALL: Duration = Duration::from_secs(2);
+/// The time in which a broker must end the streams of a caller that has lost its right.
+const ENDS_WITHIN: Duration = Duration::from_secs(1);
+/// The pause between two calls.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(400));
 
 /// What a broker knows about the guest.
@@ -31,10 +37,20 @@ struct Known {
     process: usize,
     /// The version of the rules.
     version: MetadataVersion,
-    may_read: bool,
+    has_rights: bool,
 }
 
-/// Changes the guest's right, and reads as the guest, until the producers are done.
+/// The guest's connection to one broker.
+struct Guest<'a> {
+    run_state: &'a RunState,
+    broker: &'a BrokerNode,
+    token_id: &'a str,
+    channel: KnownChannel,
+    /// A stream that was opened with the right, and the process that serves it.
+    tail: Option<(Streaming<proto::TailResponse>, usize)>,
+}
+
+/// Changes the guest's rights, and reads and writes as the guest, until the producers are done.
 pub async fn change_and_use(run_state: Rc<RunState>, bootstrap: Vec<String>, brokers: Vec<BrokerNode>) {
     let (client, mut dice) = (connect(&bootstrap).await, run_state.dice());
     let token = loop {
@@ -46,69 +62,134 @@ pub async fn change_and_use(run_state: Rc<RunState>, bootstrap: Vec<String>, bro
     };
     let id = token.description.map(|description| description.id).unwrap_or_default();
     let dialer = net::dialer();
-    let readers: Vec<_> = bootstrap
-        .iter()
-        .map(|endpoint| dialer.channel(endpoint).expect("the host names are valid"))
-        .map(|channel| ConsumerServiceClient::new(with_token(channel, &token.token)))
+    let mut guests: Vec<_> = std::iter::zip(&bootstrap, &brokers)
+        .map(|(endpoint, broker)| {
+            let channel =
+                with_token(dialer.channel(endpoint).expect("the host names are valid"), &token.token);
+            Guest { run_state: &run_state, broker, token_id: &id, channel, tail: None }
+        })
         .collect();
-    let mut may_read = false;
+    let mut has_rights = false;
     while run_state.phase() < Phase::Drain {
         if dice.chance(10) {
-            may_read = !may_read;
-            change(&client, may_read).await;
+            has_rights = !has_rights;
+            change(&client, has_rights).await;
         }
-        let at = dice.next() as usize % brokers.len();
-        let before = known(&brokers[at], &id);
-        let partition = proto::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
-        let request =
-            proto::FetchRequest { partitions: vec![partition], max_wait_ms: Some(0), ..Default::default() };
-        let answer = timeout(READ, readers[at].clone().fetch(request)).await;
-        // The answer tells nothing if the rules have changed meanwhile.
-        if let (Ok(answer), Some(before)) = (answer, before.filter(|_| before == known(&brokers[at], &id))) {
-            let refusal = answer.err().map(|status| ApiError::from_status(&status).map(|error| error.code));
-            let wrong = match refusal {
-                None if !before.may_read => Some((Kind::ForbiddenRead, "read without the right")),
-                Some(Some(ErrorCode::PermissionDenied | ErrorCode::Unauthenticated)) if before.may_read => {
-                    Some((Kind::RefusedRight, "refused in spite of the right"))
-                }
-                _ => None,
-            };
-            if let Some((kind, what)) = wrong {
-                let partition = number(TOPIC, 0).expect("the topic has a partition");
-                let detail = format!("{what} at {:?}: {before:?}", run_state.now());
-                run_state.rights.borrow_mut().push(Anomaly { kind, partition, detail });
-            }
+        let guest = &mut guests[dice.next() as usize % brokers.len()];
+        match dice.next() % 4 {
+            0 => guest.write().await,
+            1 => guest.tail().await,
+            _ => drop(guest.read().await),
         }
         sleep(dice.time(PAUSE.0, PAUSE.1)).await;
     }
 }
 
-/// Gives or takes the right. If there is no answer, the change may still happen.
-async fn change(client: &Client, may_read: bool) {
-    let rule = proto::AccessRule {
+impl Guest<'_> {
+    /// Reads with a unary call. Returns whether the broker has refused it for a missing right.
+    async fn read(&self) -> bool {
+        let before = known(self.broker, self.token_id);
+        let partition = proto::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
+        let request =
+            proto::FetchRequest { partitions: vec![partition], max_wait_ms: Some(0), ..Default::default() };
+        let answer = timeout(CALL, ConsumerServiceClient::new(self.channel.clone()).fetch(request)).await;
+        let Ok(answer) = answer else { return false };
+        let is_refused = answer.as_ref().is_err_and(is_refusal);
+        self.judge(before, answer.is_ok(), is_refused, Kind::ForbiddenRead);
+        is_refused
+    }
+
+    async fn write(&self) {
+        let before = known(self.broker, self.token_id);
+        let records = proto::RecordSet { records: vec![proto::Record::default()] };
+        let payload = Some(proto::produce_request::Payload::Records(records));
+        let request =
+            proto::ProduceRequest { topic: MISSING_TOPIC.to_owned(), payload, ..Default::default() };
+        let answer = timeout(CALL, ProducerServiceClient::new(self.channel.clone()).produce(request)).await;
+        if let Ok(Err(status)) = answer {
+            let is_allowed = code(&status) == Some(ErrorCode::UnknownTopic);
+            self.judge(before, is_allowed, is_refusal(&status), Kind::ForbiddenWrite);
+        }
+    }
+
+    /// Opens a stream while the guest has the right, and checks that it ends when the right is gone.
+    async fn tail(&mut self) {
+        let Some(before) = known(self.broker, self.token_id) else { return };
+        if before.has_rights {
+            let request =
+                proto::TailRequest { topic: TOPIC.to_owned(), partitions: vec![0], ..Default::default() };
+            let opened = timeout(CALL, ConsumerServiceClient::new(self.channel.clone()).tail(request)).await;
+            self.tail = opened.ok().and_then(Result::ok).map(|stream| (stream.into_inner(), before.process));
+            return;
+        }
+        let Some((mut stream, _)) = self.tail.take().filter(|(_, process)| *process == before.process) else {
+            return;
+        };
+        sleep(ENDS_WITHIN).await;
+        // The network may delay the end of the stream, but not beyond later answers on the same connection. The first
+        // call may have waited for a frozen broker.
+        if !self.read().await || !self.read().await || known(self.broker, self.token_id) != Some(before) {
+            return;
+        }
+        let ended = async { while let Ok(Some(_)) = stream.message().await {} };
+        match timeout(CALL, ended).await {
+            Ok(()) => tracing::info!(target: "thalweg_simulation", "the stream of the guest has ended"),
+            Err(_) => self.report(Kind::ForbiddenRead, "a stream stays open without the right", before),
+        }
+    }
+
+    /// Compares an answer with what the broker knew. The answer tells nothing if the rules have changed meanwhile.
+    fn judge(&self, before: Option<Known>, is_allowed: bool, is_refused: bool, forbidden: Kind) {
+        let Some(before) = before.filter(|_| before == known(self.broker, self.token_id)) else { return };
+        if is_allowed && !before.has_rights {
+            self.report(forbidden, "allowed without the right", before);
+        } else if is_refused && before.has_rights {
+            self.report(Kind::RefusedRight, "refused in spite of the right", before);
+        }
+    }
+
+    fn report(&self, kind: Kind, what: &str, known: Known) {
+        let partition = number(TOPIC, 0).expect("the topic has a partition");
+        let detail = format!("{what} at {:?}: {known:?}", self.run_state.now());
+        self.run_state.rights.borrow_mut().push(Anomaly { kind, partition, detail });
+    }
+}
+
+fn code(status: &Status) -> Option<ErrorCode> {
+    ApiError::from_status(status).map(|error| error.code)
+}
+
+fn is_refusal(status: &Status) -> bool {
+    matches!(code(status), Some(ErrorCode::PermissionDenied | ErrorCode::Unauthenticated))
+}
+
+/// Gives or takes both rights at once. If there is no answer, the change may still happen.
+async fn change(client: &Client, has_rights: bool) {
+    let rights = [(proto::AccessOperation::Read, TOPIC), (proto::AccessOperation::Write, MISSING_TOPIC)];
+    let rules = rights.map(|(operation, topic)| proto::AccessRule {
         principal: GUEST.to_owned(),
-        operation: proto::AccessOperation::Read.into(),
+        operation: operation.into(),
         resource_type: proto::ResourceType::Topic.into(),
-        resource_name: TOPIC.to_owned(),
+        resource_name: topic.to_owned(),
         ..Default::default()
-    };
-    let changed = match may_read {
-        true => client.admin().add_access_rules(&[rule]).await,
-        false => client.admin().remove_access_rules(&[rule]).await.map(drop),
+    });
+    let changed = match has_rights {
+        true => client.admin().add_access_rules(&rules).await,
+        false => client.admin().remove_access_rules(&rules).await.map(drop),
     };
     if let Err(error) = changed {
-        tracing::info!(target: "thalweg_simulation", %error, "the right may not have changed");
+        tracing::info!(target: "thalweg_simulation", %error, "the rights may not have changed");
     }
 }
 
 fn known(broker: &BrokerNode, token: &str) -> Option<Known> {
-    let metadata = broker.running()?.metadata;
-    let image = metadata.snapshot();
+    let running = broker.running()?;
+    let image = running.metadata.snapshot();
     let access = image.access();
     let is_allowed = access.decide(GUEST, Operation::Read, Resource::topic(TOPIC)).is_allowed();
     Some(Known {
-        process: Arc::as_ptr(&metadata).addr(),
+        process: running.number,
         version: access.version(),
-        may_read: is_allowed && access.token(token).is_some(),
+        has_rights: is_allowed && access.token(token).is_some(),
     })
 }
