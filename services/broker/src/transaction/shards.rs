@@ -26,7 +26,8 @@ pub async fn check_topic(node: &Node) -> Result<(), ApiError> {
     if has_topic(node) {
         return Ok(());
     }
-    let message = "no transactional id was used in this cluster yet; call InitProducer first";
+    let message =
+        "no transactional id was used in this cluster yet. A producer creates one with InitProducer";
     Err(ApiError::new(ErrorCode::UnknownTransactionalId, message).with_field("transactional_id"))
 }
 

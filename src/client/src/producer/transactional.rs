@@ -15,7 +15,7 @@ impl ProducerConfig {
     pub(crate) fn check_transactional(&self) -> Result<(), ConfigError> {
         self.check()?;
         if self.acks != Acks::All {
-            return Err(ConfigError::new("acks", "transactions need Acks::All"));
+            return Err(ConfigError::new("acks", "transactions need acks=all"));
         }
         if !self.enable_idempotence {
             return Err(ConfigError::new("enable_idempotence", "transactions need it; set it to true"));

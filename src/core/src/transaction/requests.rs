@@ -284,7 +284,7 @@ pub fn abort(known: Option<&TransactionMetadata>, now: Timestamp) -> Decided {
 
 fn existing(known: Option<&TransactionMetadata>) -> Result<&TransactionMetadata, Refusal> {
     known.ok_or_else(|| {
-        let message = "the transactional id does not exist, or has expired; call InitProducer";
+        let message = "the transactional id does not exist, or has expired; check its name. A producer creates it with InitProducer";
         Refusal::new(ErrorCode::UnknownTransactionalId, message)
     })
 }

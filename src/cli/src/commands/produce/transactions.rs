@@ -45,7 +45,9 @@ pub(super) async fn run(
     // timeout.
     let closed = producer.close().await;
     let Committed { records, transactions } = committed;
-    let all = format!("{records} records in {transactions} transactions");
+    let (records_end, transactions_end) =
+        (if records == 1 { "" } else { "s" }, if transactions == 1 { "" } else { "s" });
+    let all = format!("{records} record{records_end} in {transactions} transaction{transactions_end}");
     written.map_err(|error| error.with_detail(format_args!(" (committed before it: {all})")))?;
     closed.map_err(|error| refused(sending, &error))?;
     Ok(all)
