@@ -300,8 +300,8 @@ pub struct BrokerIntervals {
     /// How long a shutdown waits for the acks of appended requests before it refuses them. Default 3 s. Must
     /// be shorter than the server's drain deadline.
     pub answer_grace: Duration,
-    /// If a stream commits a transaction within this time after the previous one, its markers wait up to this time for the
-    /// next transaction, and are replicated with its records. Default 5 ms.
+    /// If a transaction began within this time after the previous commit on its stream, its markers wait up to this
+    /// time for the next transaction, and are replicated with its records. Default 5 ms.
     pub marker_delay: Duration,
     /// How long a shutdown waits for calls and streams to end, and then again for the logs to close. Default
     /// 20 s.

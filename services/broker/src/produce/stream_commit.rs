@@ -1,8 +1,8 @@
 //! Commits of transactions on a ProduceStream.
 //!
 //! The stream knows the transaction's partitions, and the markers of the previous transaction that it has appended.
-//! It tells the coordinator about both. If transactions follow each other quickly, the coordinator then sends no
-//! markers: each one is replicated together with the first records of the next transaction.
+//! It tells the coordinator about both. If each transaction begins at once after the last, the coordinator then
+//! sends no markers: each one is replicated together with the first records of the next transaction.
 
 use crate::access::{Access, CheckedRequest};
 use crate::coordinator::Caller;
@@ -39,6 +39,8 @@ struct Joined {
     partitions: usize,
     // The markers of the previous transaction.
     markers: Vec<Write>,
+    // How long after the answer to the previous commit the first partition joined.
+    pause: Option<Duration>,
 }
 
 impl StreamCommits {
@@ -50,7 +52,8 @@ impl StreamCommits {
     /// Notes that this many partitions have joined a transaction, and the markers that were appended for them.
     pub fn joined(&mut self, transaction: &Transaction, partitions: usize, markers: Vec<Write>) {
         self.joined.take_if(|joined| joined.transaction != *transaction);
-        let new = || Joined { transaction: transaction.clone(), partitions: 0, markers: Vec::new() };
+        let pause = self.answered_at.map(|at| at.elapsed());
+        let new = || Joined { transaction: transaction.clone(), partitions: 0, markers: Vec::new(), pause };
         let joined = self.joined.get_or_insert_with(new);
         joined.partitions += partitions;
         if joined.partitions <= MAX_PARTITIONS {
@@ -103,7 +106,7 @@ impl StreamCommits {
         node: &Node,
         commit: &v1::ProduceStreamCommit,
     ) -> Option<internal::LeaderMarkers> {
-        let Joined { transaction, partitions, markers } = self.joined.take()?;
+        let Joined { transaction, partitions, markers, pause } = self.joined.take()?;
         let is_same = transaction.id.as_str() == commit.transactional_id
             && transaction.producer_id.get() == commit.producer_id
             && i32::from(transaction.producer_epoch.get()) == commit.producer_epoch;
@@ -117,7 +120,8 @@ impl StreamCommits {
             v1::TopicPartitions { topic, partitions, ..Default::default() }
         });
         let delay = node.config.intervals.marker_delay;
-        let is_quick = self.answered_at.is_some_and(|at| at.elapsed() < delay);
+        // The next transaction will probably begin as soon as this one did.
+        let is_quick = pause.is_some_and(|pause| pause < delay);
         Some(internal::LeaderMarkers {
             written: written.collect(),
             partitions: u32::try_from(partitions).ok()?,
