@@ -10,8 +10,9 @@
 
 use crate::checkpoint::{self, CheckpointEntry, fields, number};
 use crate::state_file::StateFileError;
-use crate::storage::Storage;
+use crate::storage::{BatchedStorage, OpenMode, Storage};
 use std::fmt::Write;
+use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_core::{LeaderEpoch, Offset};
@@ -235,6 +236,23 @@ impl LeaderEpochFile {
     /// Writes the epochs that are only in memory. Needs two syncs if there are any, and no I/O otherwise.
     pub fn persist(&mut self) -> Result<(), StateFileError> {
         self.persist_in(&*Arc::clone(&self.storage))
+    }
+
+    /// Like [`LeaderEpochFile::persist`], as a part of a batch. The first file of a log is written in place, which saves
+    /// thousands of renames. A crash may leave it incomplete, and the next start then rebuilds it.
+    pub(crate) fn persist_in_batch(&mut self, batch: &BatchedStorage) -> Result<(), StateFileError> {
+        if self.exists || self.unwritten_from.is_none() {
+            return self.persist_in(batch);
+        }
+        let text = checkpoint::encode(self.epochs.entries());
+        let file = batch.open(&self.path, OpenMode::Truncate);
+        if let Err(err) = file.and_then(|file| file.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0)) {
+            // On a full disk the next start could not rebuild it.
+            let _ = batch.remove_file(&self.path);
+            return Err(StateFileError::new(&self.path, err));
+        }
+        (self.exists, self.unwritten_from) = (true, None);
+        Ok(())
     }
 
     /// Like [`LeaderEpochFile::persist`], through another storage with the same files.

@@ -349,7 +349,7 @@ impl Log {
     pub(crate) fn close(&self) -> Result<(), StorageError> {
         self.make_room_for_files();
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.store_state(&*self.location.storage, false)?.is_none() {
+        if self.store_state(None)?.is_none() {
             return Ok(());
         }
         self.flush()?;
@@ -370,7 +370,7 @@ impl Log {
     pub(crate) fn close_in_batch(&self, batch: &BatchedStorage) -> Result<(), StorageError> {
         self.make_room_for_files();
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(is_complete) = self.store_state(batch, true)? else { return Ok(()) };
+        let Some(is_complete) = self.store_state(Some(batch))? else { return Ok(()) };
         let active = Arc::clone(&self.appender().active);
         if is_complete {
             active.sync_index(batch)?;
@@ -380,9 +380,13 @@ impl Log {
         Ok(())
     }
 
-    /// Refuses later appends, and writes what the next start needs. With `skip_tiny`, it leaves out what can be
+    /// Refuses later appends, and writes what the next start needs. In a batch, it leaves out what can be
     /// read from a tiny active segment. Returns whether it left out nothing, or `None` if the log was not open.
-    fn store_state(&self, storage: &dyn Storage, skip_tiny: bool) -> Result<Option<bool>, StorageError> {
+    fn store_state(&self, batch: Option<&BatchedStorage>) -> Result<Option<bool>, StorageError> {
+        let storage: &dyn Storage = match batch {
+            Some(batch) => batch,
+            None => &*self.location.storage,
+        };
         let mut appender = self.appender();
         match self.lifecycle() {
             Lifecycle::Open => {}
@@ -390,7 +394,7 @@ impl Log {
             Lifecycle::Failed => self.check_writable()?,
         }
         self.volume.check()?;
-        let is_complete = !(skip_tiny && appender.active.size() > 0 && appender.active.is_tiny());
+        let is_complete = !(batch.is_some() && appender.active.size() > 0 && appender.active.is_tiny());
         if is_complete {
             appender.active.seal()?;
         } else {
@@ -402,7 +406,10 @@ impl Log {
         }
         // An epoch without records need not be stored, because it starts at the log's end.
         if appender.epochs.unwritten_from().is_some_and(|from| from < self.log_end_offset()) {
-            appender.epochs.persist_in(storage)?;
+            match batch {
+                Some(batch) => appender.epochs.persist_in_batch(batch)?,
+                None => appender.epochs.persist()?,
+            }
         }
         self.update_unwritten_epochs(&appender);
         self.set_lifecycle(Lifecycle::Closed);

@@ -12,6 +12,8 @@ use thalweg_core::Offset;
 
 /// The largest size of a [tiny](Segment::is_tiny) segment, in bytes.
 const TINY_BYTES: u64 = 32 << 10;
+/// The size of a block in common file systems, in bytes.
+const BLOCK_BYTES: u64 = 4 << 10;
 
 /// The caller of these methods holds the append lock.
 impl Segment {
@@ -23,6 +25,10 @@ impl Segment {
             return;
         }
         let step = config.reserve_step(size);
+        // Many partitions never fill their first block. Reserved space would have to be released again for each.
+        if size + len <= BLOCK_BYTES && step > BLOCK_BYTES {
+            return;
+        }
         // Never reserve more than the segment may use.
         let want = (size + len.max(step)).min(config.segment_limit().max(size + len));
         if step > 0 && want > size + len {

@@ -5,7 +5,7 @@ use crate::harness::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, Offset, TopicId};
+use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, Offset, TopicId};
 use thalweg_log::storage::{FaultError, OpKind, OpenMode, OsStorage, SimStorage, Storage};
 use thalweg_log::{CommitMode, LogConfig, LogManager, OpenError, ReadBound, partition_metadata};
 
@@ -338,4 +338,56 @@ fn a_new_log_costs_few_changes_on_disk() {
     // The changes are: the folder; writing, syncing and renaming the topic id, and syncing its name; the
     // segment and its name.
     assert!(sim.op_count() - before <= 8, "{} changes", sim.op_count() - before);
+}
+
+#[test]
+fn disk_space_is_reserved_only_after_the_first_block() {
+    let (sim, storage) = sim();
+    let config = LogConfig::default();
+    let manager = open(&storage, Path::new("/data"), &config).unwrap();
+    let log = open_log(&manager, &config).unwrap();
+    let empty = sim.used_bytes();
+    log.append_as_leader(&plain(1, 3_000), EPOCH, NOW).unwrap();
+    assert_eq!(sim.used_bytes() - empty, log.size_bytes());
+    log.append_as_leader(&plain(1, 3_000), EPOCH, NOW).unwrap();
+    assert!(sim.used_bytes() - empty >= thalweg_log::FIRST_RESERVE_BYTES);
+}
+
+#[test]
+fn logs_that_are_closed_together_keep_their_first_and_later_epochs() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = LogConfig::default();
+    let open = || {
+        let mut settings = manager_config(&[folder.path().to_owned()]);
+        settings.commit_mode = CommitMode::Threads;
+        LogManager::open(Arc::new(OsStorage), settings, NOW, &|_| config.clone()).unwrap()
+    };
+    for epoch in [3, 5].map(LeaderEpoch) {
+        let manager = open();
+        for partition in 0..100 {
+            let log = manager.get_or_create(&tp("t", partition), None, config.clone(), NOW).unwrap();
+            log.append_as_leader(&plain(1, 10), epoch, NOW).unwrap();
+        }
+        manager.close(None).unwrap();
+    }
+    for log in open().logs() {
+        assert!(!log.recovery_report().recovered);
+        let first = LeaderEpoch(3);
+        assert_eq!(log.epoch_end_offset(first), Some((first, Offset(1))));
+        assert_eq!(log.latest_epoch(), Some(LeaderEpoch(5)));
+    }
+}
+
+#[test]
+fn flush_ms_that_is_set_later_counts_for_records_that_are_waiting() {
+    let (_, storage) = sim();
+    let config = LogConfig { write_caching: true, ..small() };
+    let manager = open(&storage, Path::new("/data"), &config).unwrap();
+    let log = open_log(&manager, &config).unwrap();
+    log.append_as_leader(&plain(1, 10), EPOCH, NOW).unwrap();
+    manager.flush_due(NOW.saturating_add_millis(500));
+    assert_eq!(manager.run_committers(), 0);
+    log.update_config(LogConfig { flush_ms: Some(500), ..config });
+    manager.flush_due(NOW.saturating_add_millis(500));
+    assert_eq!((manager.run_committers(), log.flushed_offset()), (1, Offset(1)));
 }
