@@ -45,6 +45,8 @@ pub(crate) struct Volume {
     failure_callback: Mutex<Option<Callback>>,
     /// Whether logs in this directory may lack records that they had acknowledged. Also stored on disk.
     damaged: AtomicBool,
+    /// Whether the checkpoints on disk may contain logs that were deleted.
+    has_deleted: AtomicBool,
     /// Called when damage is found.
     damage_callback: OnceLock<Callback>,
     /// The checkpoints as they were last written. The lock also makes sure that an older state never replaces
@@ -82,6 +84,7 @@ impl Volume {
             syncs,
             failure_callback,
             damaged: AtomicBool::new(false),
+            has_deleted: AtomicBool::new(false),
             damage_callback: OnceLock::new(),
             registry: Registry::default(),
             checkpoints,
@@ -319,8 +322,16 @@ impl Volume {
         })
     }
 
-    /// Writes all checkpoints. An error only causes a warning, because the next round writes them again.
-    pub fn try_write_checkpoints(&self) {
+    /// Notes that logs were deleted, which the checkpoints still contain.
+    pub fn note_deleted(&self) {
+        self.has_deleted.store(true, Ordering::Release);
+    }
+
+    /// Writes all checkpoints if logs were deleted. An error only causes a warning, because the next call tries again.
+    pub fn forget_deleted(&self) {
+        if !self.has_deleted.swap(false, Ordering::AcqRel) {
+            return;
+        }
         let all = [
             self.write_recovery_points(),
             self.write_log_starts(),
@@ -330,6 +341,7 @@ impl Volume {
         ];
         for err in all.into_iter().filter_map(Result::err) {
             tracing::warn!(dir = %self.path.display(), error = %err, "cannot write a checkpoint yet");
+            self.note_deleted();
         }
     }
 
@@ -348,6 +360,9 @@ impl Volume {
                 partitions.iter().any(is_in)
             })
         };
+        if self.has_deleted.load(Ordering::Acquire) && is_known(RECOVERY_POINT_CHECKPOINT) {
+            self.forget_deleted();
+        }
         if is_known(RECOVERY_POINT_CHECKPOINT) {
             self.write_recovery_points()?;
         }

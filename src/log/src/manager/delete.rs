@@ -103,9 +103,14 @@ impl LogManager {
         let synced = self.storage.sync_dir(dir.path());
         partitions.iter().for_each(|partition| dir.volume.forget(partition));
         dir.volume.queue.wake();
-        // Errors may be ignored here, because a new log with this name is created only after these files are
-        // correct.
-        dir.volume.try_write_checkpoints();
+        // The checkpoints have a line for each log, so they are written once for many deletions. Until then, the renamed
+        // folder tells the next start that a log was deleted and not lost, unless its name is cut. A new log with this
+        // name is created only after these files are correct.
+        dir.volume.note_deleted();
+        let is_cut = |partition: &&TopicPartition| deleted_name(partition, [0; 16]).len() >= MAX_NAME;
+        if partitions.iter().any(is_cut) {
+            dir.volume.forget_deleted();
+        }
         synced
     }
 
@@ -202,6 +207,10 @@ impl LogManager {
     }
 
     fn remove(&self, due: Vec<DeletedFolder>, now: Timestamp) {
+        // Wait for a deletion that has renamed its folders, but not yet noted that.
+        drop(self.changes.lock().unwrap_or_else(PoisonError::into_inner));
+        let working = self.dirs.iter().filter(|dir| dir.volume.failure().is_none());
+        working.for_each(|dir| dir.volume.forget_deleted());
         for deleted in due {
             let dir = self.dirs.iter().find(|dir| deleted.path.starts_with(dir.path()));
             let reclaimer = dir.map(|dir| &dir.volume.reclaimer);

@@ -49,7 +49,9 @@ impl LogManager {
         let renamed =
             |log: &Log, data_dir: &Path| self.rename_set_aside(data_dir, &log.dir(), note, log.topic_id());
         let Some(dir) = self.take_name_with(partition, renamed)? else { return Ok(false) };
-        self.forget(dir, &[partition]).map_err(|err| StorageError::io("sync", dir.path(), err))?;
+        let synced = self.forget(dir, &[partition]);
+        dir.volume.forget_deleted();
+        synced.map_err(|err| StorageError::io("sync", dir.path(), err))?;
         Ok(true)
     }
 

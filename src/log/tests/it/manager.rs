@@ -391,3 +391,26 @@ fn flush_ms_that_is_set_later_counts_for_records_that_are_waiting() {
     manager.flush_due(NOW.saturating_add_millis(500));
     assert_eq!((manager.run_committers(), log.flushed_offset()), (1, Offset(1)));
 }
+
+#[test]
+fn a_deleted_log_does_not_count_as_lost_after_a_power_cut() {
+    let longest = "x".repeat(249);
+    for (topic, is_folder_removed) in [("t", false), ("t", true), (longest.as_str(), false)] {
+        let (sim, storage) = sim();
+        let manager = open(&storage, Path::new("/data"), &small()).unwrap();
+        let log = manager.get_or_create(&tp(topic, 0), None, small(), NOW).unwrap();
+        log.append_as_leader(&plain(1, 10), EPOCH, NOW).unwrap();
+        manager.run_committers();
+        log.set_high_watermark(Offset(1));
+        manager.housekeeping(NOW);
+        assert!(manager.delete(&tp(topic, 0)).unwrap());
+        if is_folder_removed {
+            manager.free_disk_space(Path::new("/data"), NOW);
+            sim.sync_dir(Path::new("/data")).unwrap();
+        }
+        drop((log, manager));
+        sim.power_cut();
+        let manager = open(&storage, Path::new("/data"), &small()).unwrap();
+        assert!(!manager.is_damaged(), "{topic}, {is_folder_removed}");
+    }
+}
