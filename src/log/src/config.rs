@@ -117,7 +117,7 @@ impl LogConfig {
 }
 
 impl From<&TopicConfig> for LogConfig {
-    /// `preallocate` has no effect. Disk space is always reserved in growing steps, which do not change the
+    /// `preallocate` has no effect. Disk space is reserved in growing steps, which do not change the
     /// file's length.
     fn from(topic: &TopicConfig) -> Self {
         LogConfig {

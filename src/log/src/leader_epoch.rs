@@ -256,7 +256,7 @@ impl LeaderEpochFile {
     }
 
     /// Like [`LeaderEpochFile::persist`], through another storage with the same files.
-    pub fn persist_in(&mut self, storage: &dyn Storage) -> Result<(), StateFileError> {
+    fn persist_in(&mut self, storage: &dyn Storage) -> Result<(), StateFileError> {
         if self.unwritten_from.is_some() {
             checkpoint::write(storage, &self.path, self.epochs.entries())?;
             (self.exists, self.unwritten_from) = (true, None);

@@ -60,7 +60,10 @@ pub async fn run(node: Arc<Node>) {
                 if unchecked.is_empty() {
                     next_round = Instant::now() + every;
                     let replicas = Arc::clone(&node.engine.replicas);
-                    unchecked = blocking::run(move || replicas.led_partitions()).await.unwrap_or_default();
+                    match blocking::run(move || replicas.led_partitions()).await {
+                        Ok(led) => unchecked = led,
+                        Err(error) => tracing::error!(%error, "could not list the partitions for the isr check"),
+                    }
                 }
                 next_part = Instant::now() + ROUND_PAUSE;
                 let part = unchecked.drain(unchecked.len().saturating_sub(CHECKED_AT_ONCE)..);

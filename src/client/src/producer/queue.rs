@@ -228,8 +228,8 @@ impl QueueState {
     /// Tells the partition's task that a batch was opened.
     ///
     /// Tokio runs a woken task on the thread that woke it, when the running task yields. A task that sends in a loop
-    /// yields only when the buffer memory is full, and nothing would be sent until then. A newer task pushes the woken
-    /// one into the queue from which idle threads take work.
+    /// yields only when the buffer memory is full, and nothing would be sent until then. So this spawns an empty
+    /// task. Tokio then moves the woken task to a queue from which another thread can take it.
     pub(crate) fn signal_new_batch(&mut self) {
         self.owner.signal();
         if !self.ready.is_empty()

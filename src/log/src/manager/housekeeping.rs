@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Timestamp};
 
-/// The high watermarks are stored again at the earliest after a millisecond for this many lines of their files. This
-/// lengthens the default interval from 20,000 logs with records on.
+/// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000 logs that
+/// have records, the interval between two checkpoints is therefore longer than the default.
 const LINES_PER_MS: usize = 4;
 
 /// When each kind of work last ran.
