@@ -47,6 +47,8 @@ pub(crate) struct Volume {
     damaged: AtomicBool,
     /// Whether the checkpoints on disk may contain logs that were deleted.
     has_deleted: AtomicBool,
+    /// Held while deleted logs are removed from the checkpoints.
+    forgetting: Mutex<()>,
     /// Called when damage is found.
     damage_callback: OnceLock<Callback>,
     /// The checkpoints as they were last written. The lock also makes sure that an older state never replaces
@@ -85,6 +87,7 @@ impl Volume {
             failure_callback,
             damaged: AtomicBool::new(false),
             has_deleted: AtomicBool::new(false),
+            forgetting: Mutex::default(),
             damage_callback: OnceLock::new(),
             registry: Registry::default(),
             checkpoints,
@@ -327,10 +330,12 @@ impl Volume {
         self.has_deleted.store(true, Ordering::Release);
     }
 
-    /// Writes all checkpoints if logs were deleted. An error only causes a warning, because the next call tries again.
-    pub fn forget_deleted(&self) {
+    /// Writes all checkpoints if logs were deleted. Returns whether they no longer contain these logs. An error
+    /// only causes a warning, because the next call tries again.
+    pub fn forget_deleted(&self) -> bool {
+        let _forgetting = self.forgetting.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.has_deleted.swap(false, Ordering::AcqRel) {
-            return;
+            return true;
         }
         let all = [
             self.write_recovery_points(),
@@ -339,10 +344,11 @@ impl Volume {
             self.write_cleaner_offsets(),
             self.forget_first_batches(),
         ];
-        for err in all.into_iter().filter_map(Result::err) {
+        for err in all.iter().filter_map(|written| written.as_ref().err()) {
             tracing::warn!(dir = %self.path.display(), error = %err, "cannot write a checkpoint yet");
             self.note_deleted();
         }
+        all.iter().all(Result::is_ok)
     }
 
     /// Removes partitions without a log here from the checkpoints and the journal. Otherwise a new log with

@@ -8,7 +8,7 @@ use crate::error::StorageError;
 use crate::log::Log;
 use crate::reclaim::{self, Reclaimer};
 use crate::segment::LOG_EXTENSION;
-use crate::storage::OpenMode;
+use crate::storage::{OpenMode, Storage};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,13 @@ pub(super) struct DeletedFolder {
     due: Option<Timestamp>,
 }
 
+impl DeletedFolder {
+    /// A folder that the next housekeeping deletes.
+    pub(super) fn without_delay(path: PathBuf) -> DeletedFolder {
+        DeletedFolder { path, delay_ms: 0, due: None }
+    }
+}
+
 /// Whether this is the folder name of a deleted partition.
 pub(super) fn is_deleted_name(name: &str) -> bool {
     name.ends_with(SUFFIX) && name.contains('.')
@@ -48,6 +55,14 @@ pub(super) fn deleted_name(partition: &TopicPartition, id: [u8; 16]) -> String {
     tail.push_str(SUFFIX);
     let topic = partition.topic.as_str();
     format!("{}{tail}", &topic[..topic.len().min(MAX_NAME - tail.len())])
+}
+
+/// Deletes everything in a folder, and keeps the folder.
+pub(super) fn remove_content(storage: &dyn Storage, folder: &Path) -> io::Result<()> {
+    storage.list(folder)?.into_iter().try_for_each(|entry| {
+        let path = folder.join(&entry.name);
+        if entry.is_dir { storage.remove_dir_all(&path) } else { storage.remove_file(&path) }
+    })
 }
 
 impl LogManager {
@@ -206,27 +221,45 @@ impl LogManager {
         self.remove(due, now);
     }
 
-    fn remove(&self, due: Vec<DeletedFolder>, now: Timestamp) {
+    /// Deletes folders. A folder stays while the checkpoints contain its log. Without the folder, the next start
+    /// would count the log as lost.
+    fn remove(&self, mut due: Vec<DeletedFolder>, now: Timestamp) {
         // Wait for a deletion that has renamed its folders, but not yet noted that.
         drop(self.changes.lock().unwrap_or_else(PoisonError::into_inner));
-        let working = self.dirs.iter().filter(|dir| dir.volume.failure().is_none());
-        working.for_each(|dir| dir.volume.forget_deleted());
-        for deleted in due {
-            let dir = self.dirs.iter().find(|dir| deleted.path.starts_with(dir.path()));
-            let reclaimer = dir.map(|dir| &dir.volume.reclaimer);
-            if reclaimer.is_some_and(Reclaimer::is_busy) {
-                self.deleted.lock().unwrap_or_else(PoisonError::into_inner).push(deleted);
-                continue;
+        let retry_at = Some(now.saturating_add_millis(RETRY_MS));
+        let mut kept = Vec::new();
+        for dir in &self.dirs {
+            let volume = &dir.volume;
+            let here: Vec<_> =
+                due.extract_if(.., |deleted| deleted.path.parent() == Some(dir.path())).collect();
+            let forget = || volume.failure().is_none() && volume.forget_deleted();
+            let mut is_forgotten = forget();
+            if !is_forgotten && !here.is_empty() {
+                // On a full disk, the checkpoints need the space of the files. Errors are reported when the
+                // folder is deleted.
+                here.iter().for_each(|deleted| drop(remove_content(&*self.storage, &deleted.path)));
+                is_forgotten = forget();
             }
-            if let Some(reclaimer) = reclaimer {
-                self.remove_large(&deleted.path, reclaimer);
+            for deleted in here {
+                if volume.reclaimer.is_busy() {
+                    kept.push(deleted);
+                } else if !is_forgotten || !self.remove_folder(&deleted.path, &volume.reclaimer) {
+                    kept.push(DeletedFolder { due: retry_at, ..deleted });
+                }
             }
-            let Err(err) = self.storage.remove_dir_all(&deleted.path) else { continue };
-            if err.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %deleted.path.display(), error = %err, "cannot remove a deleted partition yet");
-                let again = DeletedFolder { due: Some(now.saturating_add_millis(RETRY_MS)), ..deleted };
-                self.deleted.lock().unwrap_or_else(PoisonError::into_inner).push(again);
+        }
+        self.deleted.lock().unwrap_or_else(PoisonError::into_inner).extend(kept);
+    }
+
+    /// Deletes the folder of a deleted log. Returns whether it is gone.
+    fn remove_folder(&self, folder: &Path, reclaimer: &Reclaimer) -> bool {
+        self.remove_large(folder, reclaimer);
+        match self.storage.remove_dir_all(folder) {
+            Err(err) if err.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(path = %folder.display(), error = %err, "cannot remove a deleted partition yet");
+                false
             }
+            _ => true,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Opens the data directories and creates logs in them.
 
+use super::delete::DeletedFolder;
 use super::dir::DataDir;
 use super::{CommitMode, LogManager, LogManagerConfig, delete, set_aside_logs};
 use crate::checkpoint::{
@@ -43,7 +44,7 @@ impl LogManager {
         }
         let pool = BufferPool::new(config.free_buffer_bytes);
         let memory = Arc::new(Memory { pool, tails: TailBudget::new(config.tail_bytes) });
-        let (mut logs, mut missing) = (BTreeMap::new(), BTreeMap::new());
+        let (mut logs, mut missing, mut deleted) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for dir in &dirs {
             // The time is only reported.
             let begun = Instant::now();
@@ -55,21 +56,7 @@ impl LogManager {
             dir.note_opened(begun.elapsed());
             // All records from the journal are now stable in the segments.
             dir.volume.journal.clear()?;
-            // The checkpoints must no longer contain deleted logs, or old offsets of shortened logs.
-            dir.volume.write_recovery_points()?;
-            // Delete these folders only now. Until here they show that the partitions were deleted and not
-            // lost.
-            remove_deleted(&*storage, dir.path())?;
-            dir.volume.write_log_starts()?;
-            // An old high watermark does no harm. It is checked again before a new log gets the name.
-            let written = [
-                dir.volume.write_high_watermarks(),
-                dir.volume.write_cleaner_offsets(),
-                dir.volume.forget_first_batches(),
-            ];
-            for err in written.into_iter().filter_map(Result::err) {
-                tracing::warn!(dir = %dir.path().display(), error = %err, "cannot write a checkpoint yet");
-            }
+            deleted.extend(renew_checkpoints(&*storage, dir)?);
         }
         let (mut committers, mut file_closers) = (Vec::new(), Vec::new());
         for dir in &dirs {
@@ -96,7 +83,7 @@ impl LogManager {
             memory,
             logs: RwLock::new(logs),
             changes: Mutex::default(),
-            deleted: Mutex::default(),
+            deleted: Mutex::new(deleted),
             set_aside_logs: Mutex::new(set_aside),
             failed_deletes: Mutex::default(),
             missing: Mutex::new(missing),
@@ -310,15 +297,34 @@ fn open_logs(
     Ok(missing)
 }
 
-/// Deletes the folders of deleted partitions that an earlier process left.
-fn remove_deleted(storage: &dyn Storage, dir: &Path) -> Result<(), StorageError> {
-    for entry in storage.list(dir).map_err(|err| StorageError::io("list", dir, err))? {
-        if entry.is_dir && delete::is_deleted_name(&entry.name) {
-            let path = dir.join(&entry.name);
+/// Writes the checkpoints without deleted logs and without the old offsets of shortened logs. Deletes the
+/// folders of deleted partitions that an earlier process left. Returns those that must stay for now.
+fn renew_checkpoints(storage: &dyn Storage, dir: &DataDir) -> Result<Vec<DeletedFolder>, OpenError> {
+    let volume = &dir.volume;
+    volume.write_recovery_points()?;
+    let entries = storage.list(dir.path()).map_err(|err| StorageError::io("list", dir.path(), err))?;
+    let deleted = entries.into_iter().filter(|entry| entry.is_dir && delete::is_deleted_name(&entry.name));
+    let mut deleted: Vec<_> = deleted.map(|entry| dir.path().join(entry.name)).collect();
+    // On a full disk, the other checkpoints need the space of the files.
+    for path in &deleted {
+        delete::remove_content(storage, path).map_err(|err| StorageError::io("remove", path, err))?;
+    }
+    volume.write_log_starts()?;
+    let high_watermarks = volume.write_high_watermarks();
+    // While the high watermark of a deleted log is on disk, its folder shows that the log was not lost.
+    if high_watermarks.is_ok() {
+        for path in deleted.drain(..) {
             storage.remove_dir_all(&path).map_err(|err| StorageError::io("remove", &path, err))?;
         }
+    } else if !deleted.is_empty() {
+        volume.note_deleted();
     }
-    Ok(())
+    // Old offsets in these files do no harm. They are checked again before a new log gets the name.
+    let written = [high_watermarks, volume.write_cleaner_offsets(), volume.forget_first_batches()];
+    for err in written.into_iter().filter_map(Result::err) {
+        tracing::warn!(dir = %dir.path().display(), error = %err, "cannot write a checkpoint yet");
+    }
+    Ok(deleted.into_iter().map(DeletedFolder::without_delay).collect())
 }
 
 /// The number of threads that may open logs.

@@ -414,3 +414,65 @@ fn a_deleted_log_does_not_count_as_lost_after_a_power_cut() {
         assert!(!manager.is_damaged(), "{topic}, {is_folder_removed}");
     }
 }
+
+/// A manager that has just deleted a log whose recovery point and high watermark are on disk.
+fn after_a_deletion(storage: &Arc<dyn Storage>) -> LogManager {
+    let manager = open(storage, Path::new("/data"), &small()).unwrap();
+    let log = manager.get_or_create(&tp("t", 0), None, small(), NOW).unwrap();
+    log.append_as_leader(&plain(1, 10), EPOCH, NOW).unwrap();
+    manager.run_committers();
+    log.set_high_watermark(Offset(1));
+    drop(log);
+    manager.close(None).unwrap();
+    drop(manager);
+    let manager = open(storage, Path::new("/data"), &small()).unwrap();
+    assert!(manager.delete(&tp("t", 0)).unwrap());
+    manager
+}
+
+fn deleted_folders(sim: &SimStorage) -> usize {
+    sim.list(Path::new("/data")).unwrap().iter().filter(|entry| entry.name.ends_with("-delete")).count()
+}
+
+#[test]
+fn a_deleted_log_does_not_count_as_lost_wherever_the_next_start_is_interrupted() {
+    for changes in 0.. {
+        let (sim, storage) = sim();
+        drop(after_a_deletion(&storage));
+        sim.restart();
+        sim.cut_after_ops(changes);
+        drop(open(&storage, Path::new("/data"), &small()));
+        let was_interrupted = sim.is_off();
+        sim.restart();
+        let manager = open(&storage, Path::new("/data"), &small()).unwrap();
+        assert!(!manager.is_damaged(), "after {changes} changes");
+        assert_eq!(deleted_folders(&sim), 0, "after {changes} changes");
+        if !was_interrupted {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_deleted_log_does_not_count_as_lost_while_the_high_watermarks_cannot_be_written() {
+    let (sim, storage) = sim();
+    let manager = after_a_deletion(&storage);
+    for nth in 1..100 {
+        sim.fail_nth_on("replication-offset-checkpoint", &[OpKind::Rename], nth, FaultError::NoSpace);
+    }
+    manager.free_disk_space(Path::new("/data"), NOW);
+    drop(manager);
+    let start = || {
+        let manager = open(&storage, Path::new("/data"), &small()).unwrap();
+        manager.housekeeping(NOW);
+        assert_eq!((manager.is_damaged(), deleted_folders(&sim)), (false, 1));
+        manager
+    };
+    drop(start());
+    let manager = start();
+    sim.clear_faults();
+    manager.housekeeping(NOW.saturating_add_millis(60_000));
+    assert_eq!(deleted_folders(&sim), 0);
+    drop(manager);
+    assert!(!open(&storage, Path::new("/data"), &small()).unwrap().is_damaged());
+}
