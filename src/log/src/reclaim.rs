@@ -4,6 +4,9 @@
 //! freed blocks while it commits. Every sync waits for that: freeing 256 MiB at once delays all appends by a
 //! tenth of a second. So a deleted file stays open and is shortened step by step. If the process ends, the
 //! kernel frees the rest.
+//!
+//! Many small segments delay appends too, because each deletion needs a sync. A log can therefore leave the deletion of
+//! its old segments to this thread, which pauses after each one.
 
 use crate::segment::Segment;
 use crate::storage::{LogFile, Storage};
@@ -34,6 +37,13 @@ const READERS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_FILES: usize = 256;
 /// If fewer bytes than this are free on the disk, files are freed at once.
 const SHORT_BYTES: u64 = 1 << 30;
+/// While this many files wait, they are freed before further segments are deleted.
+const FILES_BEFORE_DELETIONS: usize = 16;
+/// A deletion that has waited this long goes on without pauses. So the work cannot pile up.
+const MAX_DELETION_TIME: Duration = Duration::from_secs(60);
+
+/// Deletes the files of one old segment. Returns whether it must be called again.
+pub(crate) type DeleteNext = Box<dyn FnMut() -> bool + Send>;
 
 /// Frees deleted files gradually in its own thread. Before [`Reclaimer::start`], and when disk space is
 /// short, files are freed at once.
@@ -52,7 +62,20 @@ struct Shared {
 #[derive(Default)]
 struct Queue {
     files: VecDeque<Removed>,
+    deletions: VecDeque<Deletion>,
     is_started: bool,
+}
+
+/// The old segments of one log, whose files are still there.
+struct Deletion {
+    delete_next: DeleteNext,
+    since: Instant,
+}
+
+/// What the thread does next.
+enum Work {
+    Free(Removed),
+    Delete(Deletion),
 }
 
 impl Queue {
@@ -122,6 +145,25 @@ impl Reclaimer {
         self.take(Removed { segment: None, file });
     }
 
+    /// Whether deletions may be left to [`Reclaimer::delete_later`].
+    pub fn takes_deletions(&self) -> bool {
+        let is_started = self.shared.lock().is_started;
+        is_started && !self.shared.is_space_short()
+    }
+
+    /// Calls `delete_next` in the reclaimer's thread, with pauses, until it returns `false` or the reclaimer stops.
+    pub fn delete_later(&self, delete_next: DeleteNext) {
+        self.shared.lock().deletions.push_back(Deletion { delete_next, since: Instant::now() });
+        self.shared.wake.notify_one();
+    }
+
+    /// Whether so many unused files wait that the pauses get shorter.
+    pub fn is_behind(&self) -> bool {
+        let mut queue = self.shared.lock();
+        queue.files.iter_mut().map(Removed::is_unused).filter(|is_unused| *is_unused).count()
+            >= FILES_PER_PAUSE_STEP
+    }
+
     /// Whether so many files wait that further deletions should be postponed.
     pub fn is_busy(&self) -> bool {
         let queue = self.shared.lock();
@@ -140,10 +182,9 @@ impl Reclaimer {
             self.shared.wake.notify_one();
         }
     }
-}
 
-impl Drop for Reclaimer {
-    fn drop(&mut self) {
+    /// Ends the thread, and frees the waiting files at once. Segments that are not deleted yet stay on disk.
+    pub fn stop(&self) {
         let left = {
             let mut queue = self.shared.lock();
             queue.is_started = false;
@@ -159,6 +200,12 @@ impl Drop for Reclaimer {
     }
 }
 
+impl Drop for Reclaimer {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
@@ -170,17 +217,37 @@ impl Shared {
 
     /// Runs until the reclaimer is stopped.
     fn run(&self) {
-        while let Some(removed) = self.next() {
-            self.free(&*removed.file);
+        while let Some(work) = self.next() {
+            match work {
+                Work::Free(removed) => self.free(&*removed.file),
+                Work::Delete(deletion) => self.delete_one(deletion),
+            }
         }
     }
 
-    /// Waits for the next file that nobody reads.
-    fn next(&self) -> Option<Removed> {
+    /// Deletes one segment, and pauses.
+    fn delete_one(&self, mut deletion: Deletion) {
+        let (begun, is_overdue) = (Instant::now(), deletion.since.elapsed() > MAX_DELETION_TIME);
+        if (deletion.delete_next)() {
+            self.lock().deletions.push_front(deletion);
+        }
+        if !is_overdue && !self.is_space_short() {
+            std::thread::sleep((begun.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+        }
+    }
+
+    /// Waits for a deletion, or for a file that nobody reads.
+    fn next(&self) -> Option<Work> {
         let mut queue = self.lock();
         while queue.is_started {
-            if let Some(at) = queue.files.iter_mut().position(Removed::is_unused) {
-                return queue.files.remove(at);
+            let unused = queue.files.iter_mut().position(Removed::is_unused);
+            if (unused.is_none() || queue.files.len() < FILES_BEFORE_DELETIONS)
+                && let Some(deletion) = queue.deletions.pop_front()
+            {
+                return Some(Work::Delete(deletion));
+            }
+            if let Some(at) = unused {
+                return queue.files.remove(at).map(Work::Free);
             }
             queue = if queue.files.is_empty() {
                 self.wake.wait(queue).unwrap_or_else(PoisonError::into_inner)
@@ -267,6 +334,18 @@ mod tests {
         assert!(paces.is_sorted_by_key(|(_, pause_factor)| std::cmp::Reverse(*pause_factor)));
         queue.is_started = false;
         assert_eq!(queue.pace(), None);
+    }
+
+    #[test]
+    fn files_that_are_still_read_do_not_put_it_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let reclaimer = Reclaimer::new(Arc::new(OsStorage::new()), dir.path().to_owned());
+        let read: Vec<_> = (0..FILES_PER_PAUSE_STEP).map(|i| removed(dir.path(), &i.to_string())).collect();
+        let waiting = read.iter().map(|file| Removed { segment: None, file: Arc::clone(file) });
+        reclaimer.shared.lock().files.extend(waiting);
+        assert!(!reclaimer.is_behind());
+        drop(read);
+        assert!(reclaimer.is_behind());
     }
 
     #[test]

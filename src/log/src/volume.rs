@@ -21,9 +21,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{Offset, TopicPartition};
+
+/// After this time without a sync, the disk counts as idle.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Called with the duration of each sync of a log's file, from any thread. It must return at once.
 pub type FlushObserver = Arc<dyn Fn(Duration) + Send + Sync>;
@@ -41,6 +44,8 @@ pub(crate) struct Volume {
     failure: OnceLock<String>,
     observer: OnceLock<FlushObserver>,
     syncs: Mutex<Syncs>,
+    /// When a file of a log was last synced.
+    last_sync: Mutex<Option<Instant>>,
     /// Called when the directory fails.
     failure_callback: Mutex<Option<Callback>>,
     /// Whether logs in this directory may lack records that they had acknowledged. Also stored on disk.
@@ -84,6 +89,7 @@ impl Volume {
             failure,
             observer,
             syncs,
+            last_sync: Mutex::default(),
             failure_callback,
             damaged: AtomicBool::new(false),
             has_deleted: AtomicBool::new(false),
@@ -102,9 +108,16 @@ impl Volume {
     /// Notes that a file of a log was synced in the time `took`.
     pub fn synced_in(&self, took: Duration) {
         self.syncs.lock().unwrap_or_else(PoisonError::into_inner).add(Syncs { count: 1, took });
+        *self.last_sync.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         if let Some(observer) = self.observer.get() {
             observer(took);
         }
+    }
+
+    /// Whether a log was synced a moment ago, so that other work on the disk would probably delay producers.
+    pub fn is_syncing(&self) -> bool {
+        let last_sync = *self.last_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        last_sync.is_some_and(|at| at.elapsed() < IDLE_AFTER)
     }
 
     /// All syncs so far.

@@ -132,6 +132,12 @@ impl CleanJob {
         self.log.0.topic_partition()
     }
 
+    /// Whether replaced segments come faster than their disk space can be freed without delaying producers. The
+    /// caller should then call [`super::Pace::slow_down`].
+    pub fn is_freeing_behind(&self) -> bool {
+        self.log.0.is_freeing_behind()
+    }
+
     /// All syncs so far in the log's data directory. [`super::Pace`] needs them.
     pub fn syncs(&self) -> Syncs {
         self.log.0.syncs()

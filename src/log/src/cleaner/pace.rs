@@ -95,6 +95,11 @@ impl Pace {
         self.share
     }
 
+    /// Falls to the smallest share. For delays that the comparison cannot see, because they go on in the pauses.
+    pub fn slow_down(&mut self) {
+        self.share = MIN_SHARE;
+    }
+
     /// Reports a step that took `took`, and the syncs during it. Returns how long to pause, so that syncs can
     /// be measured without the cleaner's work.
     pub fn worked(&mut self, took: Duration, syncs: Syncs) -> Duration {
@@ -203,6 +208,15 @@ mod tests {
             took += STEP + rest;
         }
         assert!(took < IDLE_AFTER + Duration::from_secs(1), "{took:?}");
+    }
+
+    #[test]
+    fn after_slowing_down_it_comes_back() {
+        let mut pace = Pace::default();
+        pace.slow_down();
+        assert!(has(&pace, MIN_SHARE));
+        run(&mut pace, 1_000, 220, 200);
+        assert!(has(&pace, MAX_SHARE_DURING_SYNCS));
     }
 
     #[test]

@@ -115,6 +115,11 @@ impl Log {
             || self.was_compacted.load(Ordering::Acquire)
     }
 
+    /// Whether producers use the disk, and deleted files come faster than they can be freed without delaying them.
+    pub(crate) fn is_freeing_behind(&self) -> bool {
+        self.volume.is_syncing() && self.volume.reclaimer.is_behind()
+    }
+
     /// All syncs so far of the logs in this data directory.
     pub(crate) fn syncs(&self) -> Syncs {
         self.volume.syncs()

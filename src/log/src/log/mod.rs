@@ -15,6 +15,7 @@ mod aborts;
 mod append;
 mod clean;
 mod damage;
+mod detached;
 mod fence;
 mod flush;
 mod foreign;

@@ -1,20 +1,21 @@
 //! Deletes old records: retention by age and size, and delete-records. Never passes the high watermark.
 
-use super::flush::SyncPosition;
 use super::{Appender, Lifecycle, Log};
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
-use crate::producer_state::ProducerStates;
 use crate::segment::Segment;
-use std::collections::VecDeque;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::{Moment, Offset, Timestamp};
+
+/// [`Log::delete_records`] deletes up to this many segments before it returns, even beside producers.
+const FEW_SEGMENTS: usize = 16;
 
 impl Log {
     /// Moves the start of the log to `before`. Records below it are no longer readable, and segments that are
     /// wholly below it are removed. Returns the new start, which never moves back. The change is stable when
-    /// this returns. `before` must not be above the high watermark.
+    /// this returns, but the files of many segments may be deleted later. `before` must not be above the high
+    /// watermark.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, ReadError> {
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         let high_watermark = self.high_watermark();
@@ -41,7 +42,7 @@ impl Log {
         self.cut_epochs();
         // Delete the files before the log start is written, because a full disk may need their space for
         // that.
-        let removed = self.remove_detached(unsynced, flushing);
+        let removed = self.remove_detached(unsynced, flushing, FEW_SEGMENTS);
         self.cut_epochs();
         self.volume.write_log_starts().map_err(StorageError::from)?;
         removed?;
@@ -83,7 +84,7 @@ impl Log {
             (count, self.detach_segments(&mut appender, count))
         };
         self.cut_epochs();
-        let removed = self.remove_detached(unsynced, flushing);
+        let removed = self.remove_detached(unsynced, flushing, 0);
         self.cut_epochs();
         if count > 0 {
             // The new log start may have passed the first records of an open transaction.
@@ -141,82 +142,6 @@ impl Log {
             count += 1;
         }
         Ok(count)
-    }
-
-    /// Takes the first `count` segments out of the log. Returns the base offsets of those that are not
-    /// synced. Readers that hold the segments can continue. The files are deleted later.
-    fn detach_segments(&self, appender: &mut Appender, count: usize) -> Vec<Offset> {
-        let mut detached = self.segments().to_vec();
-        let kept = detached.split_off(count);
-        let Some(first) = kept.first().map(|segment| segment.base()) else { return Vec::new() };
-        if count > 0 {
-            self.log_start.fetch_max(first.get(), Ordering::AcqRel);
-            self.set_segments(kept);
-            self.detached().extend(detached);
-        }
-        let unsynced = appender.unsynced.extract_if(.., |segment| segment.base() < first);
-        unsynced.map(|segment| segment.base()).collect()
-    }
-
-    /// Deletes the files of segments that were taken out of the log. If some of them are `unsynced`, later
-    /// records are reported as stable only after these files are deleted or synced. Otherwise a crash could
-    /// leave one of them shorter, and recovery would end the log there.
-    fn remove_detached(
-        &self,
-        unsynced: Vec<Offset>,
-        flushing: MutexGuard<'_, SyncPosition>,
-    ) -> Result<(), StorageError> {
-        let flushing = (!unsynced.is_empty()).then_some(flushing);
-        let removed = self.delete_detached_files();
-        if removed.is_err() && flushing.is_some() {
-            self.sync_detached(&unsynced).inspect_err(|err| self.volume.fail(err))?;
-        }
-        removed
-    }
-
-    /// Syncs the remaining files of the `unsynced` segments, and the deletion of the others.
-    fn sync_detached(&self, unsynced: &[Offset]) -> Result<(), StorageError> {
-        let (storage, dir) = (&self.location.storage, &self.location.dir);
-        let mut left = self.detached().clone();
-        left.retain(|segment| unsynced.contains(&segment.base()));
-        for segment in left {
-            if storage.exists(&segment.path()).unwrap_or(true) {
-                segment.sync()?;
-                segment.sync_index(&*self.location.storage)?;
-            }
-        }
-        storage.sync_dir(dir).map_err(|err| StorageError::io("sync", dir, err))
-    }
-
-    fn detached(&self) -> MutexGuard<'_, VecDeque<Arc<Segment>>> {
-        self.detached.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Deletes the files of segments that were taken out of the log, oldest first, so that a crash leaves no
-    /// gap. The caller holds the maintenance lock. After an error the next call deletes the rest.
-    pub(super) fn delete_detached_files(&self) -> Result<(), StorageError> {
-        let mut any = false;
-        loop {
-            let Some(segment) = self.detached().front().cloned() else { break };
-            // Keep the file open, so that its space is not freed at once. But not if readers hold the
-            // segment, because they may hold it for long.
-            let file = (Arc::strong_count(&segment) == 2).then(|| segment.file());
-            segment.remove()?;
-            self.detached().pop_front();
-            any = true;
-            tracing::info!(
-                partition = %self.topic_partition(), segment = %segment.base(), bytes = segment.size(),
-                "segment removed"
-            );
-            if let Some(Ok(file)) = file {
-                self.volume.reclaimer.take_segment(segment, file);
-            }
-        }
-        if any {
-            let first = self.segments()[0].base();
-            ProducerStates::delete_snapshots_before(&*self.location.storage, &self.location.dir, first)?;
-        }
-        Ok(())
     }
 
     /// Removes the leader epochs below the log's start. Call this before the files are deleted: after a crash

@@ -35,6 +35,13 @@ pub(super) struct DataDir {
     _lock: Box<dyn DirLock>,
 }
 
+impl Drop for DataDir {
+    /// The reclaimer must not delete files after the directory is unlocked.
+    fn drop(&mut self) {
+        self.volume.reclaimer.stop();
+    }
+}
+
 /// How the logs were opened.
 #[derive(Clone, Copy, Default)]
 struct Opened {

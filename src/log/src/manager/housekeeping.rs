@@ -92,12 +92,17 @@ impl LogManager {
             )
         };
         let logs = if retention || checkpoint { self.logs() } else { Vec::new() };
+        let mut has_removed = false;
         for log in &logs {
             if self.interrupted.load(Ordering::Acquire) {
                 return;
             }
-            if retention && let Err(err) = log.apply_retention(moment) {
-                tracing::warn!(partition = %log.topic_partition(), error = %err, "retention failed");
+            match retention.then(|| log.apply_retention(moment)) {
+                Some(Ok(removed)) => has_removed |= removed > 0,
+                Some(Err(err)) => {
+                    tracing::warn!(partition = %log.topic_partition(), error = %err, "retention failed");
+                }
+                None => {}
             }
             if checkpoint {
                 log.flush_closed();
@@ -120,7 +125,8 @@ impl LogManager {
             }
             let written = [
                 if checkpoint { volume.write_recovery_points() } else { Ok(()) },
-                if checkpoint { volume.write_log_starts() } else { Ok(()) },
+                // The files of removed segments may still be there. A crash must not bring their records back.
+                if checkpoint || has_removed { volume.write_log_starts() } else { Ok(()) },
                 if checkpoint { volume.write_first_batches() } else { Ok(()) },
                 if high_watermark { volume.write_high_watermarks() } else { Ok(()) },
             ];

@@ -320,6 +320,11 @@ impl ProducerStates {
         snapshot::delete(storage, dir, |found| found < offset)
     }
 
+    /// Deletes the snapshot at `offset`. Fails if there is none.
+    pub(crate) fn delete_snapshot(storage: &dyn Storage, dir: &Path, offset: Offset) -> std::io::Result<()> {
+        storage.remove_file(&dir.join(snapshot::snapshot_file_name(offset)))
+    }
+
     /// Deletes the snapshots at these offsets, except the newest, after segments were merged.
     pub fn delete_snapshots_at(
         storage: &dyn Storage,

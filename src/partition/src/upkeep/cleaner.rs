@@ -125,6 +125,9 @@ impl Cleaner {
         loop {
             let (began, before, done) = (Instant::now(), job.syncs(), job.stats());
             let step;
+            if job.is_freeing_behind() {
+                pace.slow_down();
+            }
             // A simulation has only one thread, which must not sleep within a step.
             if !blocking::is_inline() {
                 job.set_share(pace.share());
