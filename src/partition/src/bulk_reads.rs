@@ -32,6 +32,8 @@ const WRITES_CHECK: Duration = Duration::from_millis(10);
 const SMALL_READ: usize = 256 << 10;
 /// A new topic takes about as much processor time as a read of this many bytes.
 const TOPIC_COST: usize = 128 << 10;
+/// The fixed cost of a call that creates or deletes topics. Controllers and brokers sync their disks for each call.
+const TOPICS_CALL_COST: usize = 1 << 20;
 /// A shorter pause waits for the next read, because timers have a resolution of a millisecond.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause of one reader.
@@ -115,7 +117,7 @@ impl BulkReads {
 
     /// Notes that topics were created or deleted. Returns how long their client must wait for the answer.
     pub fn reserve_topics(&self, count: usize) -> Duration {
-        self.reserve(count.saturating_mul(TOPIC_COST))
+        self.reserve(count.saturating_mul(TOPIC_COST).saturating_add(TOPICS_CALL_COST))
     }
 
     fn now(&self) -> u64 {
