@@ -2,6 +2,7 @@
 //! segments, and compaction.
 
 use super::super::args::{Common, FetchBench, LatencyBench, ScaleBench};
+use super::super::report::Samples;
 use super::super::{BenchTopic, fetch, latency};
 use super::{create_one, delete};
 use crate::args::IsolationArg;
@@ -19,6 +20,8 @@ const RECORD_SIZE: usize = 1024;
 const PARTITION: PartitionId = PartitionId(0);
 /// How long to wait for the first compacted segment.
 const COMPACTS_WITHIN: Duration = Duration::from_secs(300);
+/// The longest turn of one side of a comparison, in seconds.
+const TURN_SECONDS: f64 = 1.0;
 /// Time between two looks at the compacted topic.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
@@ -79,40 +82,47 @@ pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) ->
 
 impl Probe<'_> {
     async fn p99(&self) -> Result<f64, CliError> {
-        let common = common(self.args, &[]);
+        self.samples(self.args.seconds).await.map(p99)
+    }
+
+    async fn samples(&self, seconds: f64) -> Result<Samples, CliError> {
         let load = LatencyBench {
-            common,
+            common: Common { seconds: Some(seconds), ..common(self.args, &[]) },
             acks: Acks::All,
             compression: Compression::None,
             rate: None,
             in_flight: 1,
         };
-        let samples = latency::acknowledgements(self.client, &load, &self.topic.name).await?;
-        Ok(samples.percentiles().map_or(0.0, |latency| latency.p99))
+        latency::acknowledgements(self.client, &load, &self.topic.name).await
     }
 
-    /// Also returns the topics per second.
+    /// The two sides take turns, because the speed of a disk changes. Also returns the topics per second.
     async fn beside_creation(&self, prefix: &str) -> Result<(P99, f64), CliError> {
-        let alone = self.p99().await?;
-        let (admin, begun, mut names) = (self.client.admin(), Instant::now(), Vec::new());
-        let is_measured = AtomicBool::new(false);
-        let probe = async {
-            let p99 = self.p99().await;
-            is_measured.store(true, Ordering::Relaxed);
-            p99
-        };
-        let create = async {
-            while !is_measured.load(Ordering::Relaxed) {
-                let name = format!("{prefix}-{}", names.len());
-                create_one(&admin, self.args, &name).await?;
-                names.push(name);
-            }
-            Ok(())
-        };
-        let (beside, ()) = tokio::try_join!(probe, create)?;
-        let took = begun.elapsed();
+        let turns = (self.args.seconds / TURN_SECONDS).ceil().max(1.0);
+        let seconds = self.args.seconds / turns;
+        let (admin, mut names, mut took) = (self.client.admin(), Vec::new(), Duration::ZERO);
+        let (mut alone, mut beside) = (Samples::default(), Samples::default());
+        for _ in 0..turns as u64 {
+            alone.merge(self.samples(seconds).await?);
+            let (begun, is_measured) = (Instant::now(), AtomicBool::new(false));
+            let probe = async {
+                let samples = self.samples(seconds).await;
+                is_measured.store(true, Ordering::Relaxed);
+                samples
+            };
+            let create = async {
+                while !is_measured.load(Ordering::Relaxed) {
+                    let name = format!("{prefix}-{}", names.len());
+                    create_one(&admin, self.args, &name).await?;
+                    names.push(name);
+                }
+                Ok(())
+            };
+            beside.merge(tokio::try_join!(probe, create)?.0);
+            took += begun.elapsed();
+        }
         delete(&admin, self.args, &names).await?;
-        Ok((P99 { alone, beside }, names.len() as f64 / took.as_secs_f64()))
+        Ok((P99 { alone: p99(alone), beside: p99(beside) }, names.len() as f64 / took.as_secs_f64()))
     }
 
     /// Also returns the bytes per second of the reader.
@@ -210,6 +220,10 @@ impl Probe<'_> {
         producer.close().await.map_err(CliError::failed)?;
         Ok((topic, records))
     }
+}
+
+fn p99(samples: Samples) -> f64 {
+    samples.percentiles().map_or(0.0, |latency| latency.p99)
 }
 
 /// The arguments for a new topic with these settings.
