@@ -14,7 +14,7 @@ use thalweg_core::compression::Compression;
 /// Number of bytes to write to an empty topic, if `--records` is not set.
 const FILL_BYTES: u64 = 2 << 30;
 /// Maximum time without data.
-const STALL: Duration = Duration::from_secs(30);
+pub(super) const STALL: Duration = Duration::from_secs(30);
 /// Time between two checks whether the written records can be read.
 const CHECK_AGAIN: Duration = Duration::from_millis(10);
 

@@ -1,11 +1,11 @@
 //! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the deletion of
 //! segments, and compaction.
 
-use super::super::args::{Common, FetchBench, LatencyBench, ScaleBench};
+use super::super::args::{Common, LatencyBench, ScaleBench};
+use super::super::fetch::STALL;
 use super::super::report::Samples;
-use super::super::{BenchTopic, fetch, latency};
+use super::super::{BenchTopic, latency};
 use super::{create_one, delete};
-use crate::args::IsolationArg;
 use crate::error::CliError;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use thalweg_client::{Acks, Client, ProducerConfig, ProducerRecord, ReaderConfig, Start};
 use thalweg_core::compression::Compression;
 use thalweg_core::{Offset, PartitionId};
+use tokio::sync::watch;
 
 /// Size of all records, in bytes.
 const RECORD_SIZE: usize = 1024;
@@ -28,7 +29,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// The 99th percentile of a write with acks=all, in microseconds.
 #[derive(Clone, Copy)]
 pub(super) struct P99 {
-    /// Without other work. It is measured just before each case, because the speed of a disk changes.
+    /// Without other work. It is measured for each case, because the speed of a disk changes.
     pub(super) alone: f64,
     /// Beside the other work.
     pub(super) beside: f64,
@@ -72,9 +73,15 @@ pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) ->
     let (creation, created) = probe.beside_creation(prefix).await?;
     let mut beside_data = None;
     if args.data > 0 {
-        let (reader, read) = probe.beside_reader().await?;
-        let (deletion, compaction) = (probe.beside_deletion().await?, probe.beside_compaction().await?);
+        // The brokers free the space of a deleted topic slowly. That would disturb the next case.
+        let mut topics = Vec::new();
+        let (reader, read) = probe.beside_reader(&mut topics).await?;
+        let deletion = probe.beside_deletion(&mut topics).await?;
+        let compaction = probe.beside_compaction(&mut topics).await?;
         beside_data = Some(BesideData { reader, read, deletion, compaction });
+        for topic in topics.into_iter().filter(|_| !args.keep) {
+            topic.close().await?;
+        }
     }
     probe.topic.close().await?;
     Ok(Latencies { creation, created, beside_data })
@@ -96,13 +103,19 @@ impl Probe<'_> {
         latency::acknowledgements(self.client, &load, &self.topic.name).await
     }
 
-    /// The two sides take turns, because the speed of a disk changes. Also returns the topics per second.
-    async fn beside_creation(&self, prefix: &str) -> Result<(P99, f64), CliError> {
+    /// The number of turns of each side, and the seconds of one. The sides take turns where the other work can be
+    /// interrupted, because the speed of a machine changes.
+    fn turns(&self) -> (u64, f64) {
         let turns = (self.args.seconds / TURN_SECONDS).ceil().max(1.0);
-        let seconds = self.args.seconds / turns;
+        (turns as u64, self.args.seconds / turns)
+    }
+
+    /// Also returns the topics per second.
+    async fn beside_creation(&self, prefix: &str) -> Result<(P99, f64), CliError> {
+        let (turns, seconds) = self.turns();
         let (admin, mut names, mut took) = (self.client.admin(), Vec::new(), Duration::ZERO);
         let (mut alone, mut beside) = (Samples::default(), Samples::default());
-        for _ in 0..turns as u64 {
+        for _ in 0..turns {
             alone.merge(self.samples(seconds).await?);
             let (begun, is_measured) = (Instant::now(), AtomicBool::new(false));
             let probe = async {
@@ -126,49 +139,48 @@ impl Probe<'_> {
     }
 
     /// Also returns the bytes per second of the reader.
-    async fn beside_reader(&self) -> Result<(P99, f64), CliError> {
+    async fn beside_reader(&self, topics: &mut Vec<BenchTopic>) -> Result<(P99, f64), CliError> {
         let (topic, records) = self.filled(&[], self.args.data).await?;
-        let alone = self.p99().await?;
-        let args = FetchBench {
-            common: common(self.args, &[]),
-            acks: Acks::All,
-            rate: None,
-            compression: Compression::None,
-            decode: false,
-            skip_crc: false,
-            isolation: IsolationArg::ReadUncommitted,
-        };
-        let client = self.client.clone();
+        let (client, name) = (self.client.clone(), topic.name.clone());
+        topics.push(topic);
+        let (reads, may_read) = watch::channel(false);
         // The reader has its own thread and connections, like another program. So it does not delay the probe's tasks.
         let reader = tokio::task::spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let report = runtime.map_err(CliError::failed)?.block_on(async {
-                let client = client.fresh().await.map_err(CliError::failed)?;
-                fetch::read(&client, &args, &topic, records).await
-            })?;
-            Ok::<_, CliError>((topic, report.bytes as f64 / report.usage.seconds))
+            runtime.map_err(CliError::failed)?.block_on(read(&client, &name, records, may_read))
         });
-        let beside = self.p99().await?;
-        let (topic, read) = reader
+        let (turns, seconds) = self.turns();
+        let (mut alone, mut beside, mut took) = (Samples::default(), Samples::default(), Duration::ZERO);
+        for _ in 0..turns {
+            alone.merge(self.samples(seconds).await?);
+            let begun = Instant::now();
+            reads.send_replace(true);
+            beside.merge(self.samples(seconds).await?);
+            reads.send_replace(false);
+            took += begun.elapsed();
+            // The broker goes on until the reader's credit is used. This time counts for neither side.
+            self.samples(seconds).await?;
+        }
+        drop(reads);
+        let bytes = reader
             .await
             .map_err(|error| CliError::failed(format_args!("the reader panicked: {error}")))??;
-        topic.close().await?;
-        Ok((P99 { alone, beside }, read))
+        Ok((P99 { alone: p99(alone), beside: p99(beside) }, bytes as f64 / took.as_secs_f64()))
     }
 
     /// Retention runs only every few minutes, so this deletes the records by a call. Both delete segments in the same way.
-    async fn beside_deletion(&self) -> Result<P99, CliError> {
+    async fn beside_deletion(&self, topics: &mut Vec<BenchTopic>) -> Result<P99, CliError> {
         let (topic, _) = self.filled(&["segment.bytes=1048576"], self.args.data / 8 * 3).await?;
         let (admin, alone) = (self.client.admin(), self.p99().await?);
         let (beside, deleted) =
             tokio::join!(self.p99(), admin.delete_records(&topic.name, PARTITION, Offset::NONE));
         deleted.map_err(CliError::failed)?;
-        topic.close().await?;
+        topics.push(topic);
         Ok(P99 { alone, beside: beside? })
     }
 
     /// Begins when the first of many segments is compacted.
-    async fn beside_compaction(&self) -> Result<P99, CliError> {
+    async fn beside_compaction(&self, topics: &mut Vec<BenchTopic>) -> Result<P99, CliError> {
         let bytes = self.args.data / 2;
         let segments = format!("segment.bytes={}", (bytes / 32).clamp(1 << 20, 1 << 30));
         // At least one segment must be closed.
@@ -188,7 +200,7 @@ impl Probe<'_> {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
         let beside = self.p99().await?;
-        topic.close().await?;
+        topics.push(topic);
         Ok(P99 { alone, beside })
     }
 
@@ -220,6 +232,31 @@ impl Probe<'_> {
         producer.close().await.map_err(CliError::failed)?;
         Ok((topic, records))
     }
+}
+
+/// Reads the `records` of a topic again and again, while `may_read` is true. Ends when its sender is dropped, and
+/// returns the number of bytes.
+async fn read(
+    client: &Client,
+    topic: &str,
+    records: u64,
+    mut may_read: watch::Receiver<bool>,
+) -> Result<u64, CliError> {
+    let client = client.fresh().await.map_err(CliError::failed)?;
+    let mut reader = client.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
+    let (mut bytes, mut is_at_end) = (0, true);
+    while may_read.wait_for(|may_read| *may_read).await.is_ok() && may_read.has_changed().is_ok() {
+        if is_at_end {
+            reader.assign(topic, PARTITION, Start::Earliest).await.map_err(CliError::failed)?;
+        }
+        let chunk = tokio::time::timeout(STALL, reader.next())
+            .await
+            .map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?
+            .map_err(CliError::failed)?;
+        bytes += chunk.data.len() as u64;
+        is_at_end = chunk.next_offset.get().unsigned_abs() >= records;
+    }
+    Ok(bytes)
 }
 
 fn p99(samples: Samples) -> f64 {
