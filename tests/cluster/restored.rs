@@ -39,6 +39,17 @@ fn start_controllers(cluster: &mut Cluster) {
     ids.iter().for_each(|id| drop(cluster.controller(*id).await_ready()));
 }
 
+/// Creates a topic and waits until every broker knows it. After a restart of the controllers, a broker may not
+/// have connected to them again yet.
+fn create_after_restart(cluster: &Cluster, topic: &str) {
+    cluster.create_topic(topic, 1, &[]);
+    for id in cluster.broker_ids() {
+        eventually("each broker knows the topic", || {
+            (cluster.cli_at(id, &["topic", "describe", topic]).run().code == 0).then_some(())
+        });
+    }
+}
+
 fn topic_ids(cluster: &Cluster) -> Vec<(Value, Value)> {
     let listed = cluster.cli(&["topic", "describe", "t", "-o", "json"]).run().ok();
     let topics: Value = serde_json::from_slice(&listed.stdout).unwrap();
@@ -58,7 +69,7 @@ fn restoring_old_controllers_under_running_brokers_loses_nothing() {
     }
     start_controllers(&mut cluster);
     await_health(&cluster);
-    cluster.create_topic("new", 1, &[]);
+    create_after_restart(&cluster, "new");
     produce(&cluster, "new", 0, 100);
     produce(&cluster, "old", 50, 100);
 
@@ -108,7 +119,7 @@ fn restoring_two_of_three_controllers_loses_nothing() {
     }
     start_controllers(&mut cluster);
     await_health(&cluster);
-    cluster.create_topic("new", 1, &[]);
+    create_after_restart(&cluster, "new");
     produce(&cluster, "new", 0, 100);
     produce(&cluster, "old", 0, 100);
 
