@@ -75,7 +75,7 @@ impl Log {
             if appender.active.size() > 0 && self.is_idle(&appender, &config, now) {
                 self.try_roll(&mut appender, &config);
             }
-            let mut count = self.beyond_retention(&config, now)?;
+            let mut count = self.beyond_retention(&config, moment)?;
             // If all segments are expired, the active one must be closed first. If the disk has no space for
             // a new segment, at least the others are removed.
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {
@@ -113,7 +113,7 @@ impl Log {
     }
 
     /// How many of the oldest segments may be removed.
-    fn beyond_retention(&self, config: &LogConfig, now: Timestamp) -> Result<usize, ReadError> {
+    fn beyond_retention(&self, config: &LogConfig, now: Moment) -> Result<usize, ReadError> {
         let segments = self.segments();
         let (log_start, high_watermark) = (self.log_start_offset(), self.high_watermark());
         let mut excess = match config.retention_bytes {
@@ -161,18 +161,19 @@ impl Log {
 ///
 /// Producers choose the timestamps, so a timestamp can only keep a segment longer. The segment stays while
 /// its latest timestamp is within the limit and not in the future. This keeps records that a broker wrote
-/// while its clock was behind.
-fn is_expired(segment: &Segment, now: Timestamp, limit: i64) -> Result<bool, ReadError> {
+/// while its clock was behind. The steady clock may be behind too, so the later clock says what the future is.
+fn is_expired(segment: &Segment, moment: Moment, limit: i64) -> Result<bool, ReadError> {
+    let now = moment.steady;
     if now.millis_since(segment.last_written(now)) <= limit {
         return Ok(false);
     }
     let latest = match segment.max_timestamp() {
-        Ok(max) => max.map(|max| now.millis_since(max.timestamp)),
+        Ok(max) => max.map(|max| max.timestamp),
         Err(ReadError::Storage(err)) if !err.is_lost_file() => return Err(err.into()),
         // The timestamps of a damaged segment do not count.
         Err(_) => None,
     };
-    Ok(!latest.is_some_and(|age| (0..=limit).contains(&age)))
+    Ok(!latest.is_some_and(|latest| now.millis_since(latest) <= limit && latest <= now.max(moment.wall)))
 }
 
 #[cfg(test)]

@@ -155,6 +155,16 @@ fn what_was_written_while_the_clock_was_behind_is_saved_by_its_timestamps() {
 }
 
 #[test]
+fn timestamps_save_such_records_also_after_a_start_with_a_clock_that_is_a_little_behind() {
+    let mut broker = Broker::new(week());
+    (0..20).for_each(|_| broker.append(NOW.as_millis(), later(-30 * DAY)));
+    broker.restart(later(-HOUR));
+    // The wall time is the controller's.
+    assert_eq!(broker.left(Moment { steady: later(-HOUR), wall: later(1_000) }), 20);
+    assert_eq!(broker.left(Moment { steady: later(WEEK + 1), wall: later(WEEK + HOUR) }), 0);
+}
+
+#[test]
 fn a_copy_is_as_old_as_what_it_is_copied_from() {
     let mut broker = Broker::new(week());
     broker.sim.set_time(later(6 * DAY));
