@@ -7,6 +7,7 @@ use crate::run_state::{Phase, RunState, partitions};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Acks, Client, Producer, ProducerConfig, ProducerRecord};
+use thalweg_core::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -88,7 +89,8 @@ async fn send(
         key: None,
         value: Some(&bytes),
         headers: &[],
-        timestamp: None,
+        // Some partitions have imported history, so that only the time of the write keeps their records.
+        timestamp: (index == 1).then_some(Timestamp(1)),
     };
     match producer.send(record).await {
         Ok(delivery) => {

@@ -146,8 +146,9 @@ impl BrokerHandle {
             let within = node.config.intervals.shutdown;
             let ended = supervisor.join(within).await;
             let (logs, epoch) = (Arc::clone(node.engine.replicas.logs()), node.controller.epoch());
-            let replicas = Arc::clone(&node.engine.replicas);
+            let (replicas, clock) = (Arc::clone(&node.engine.replicas), Arc::clone(&node.engine.clock));
             let closing = blocking::run(move || {
+                logs.compare_clock(clock.now(), clock.latest());
                 replicas.save_metadata();
                 logs.close(epoch)
             });

@@ -9,7 +9,7 @@
 //! - [`latest`](ClusterClock::latest) has the steady time, and a time to store that later decides when data
 //!   is deleted: the later of the machine's clock and the leading controller's clock.
 //!
-//! So a wrong clock, here or at the controller, can delay a deletion, but never causes an early one.
+//! So a wrong clock, here or at the controller, can delay a deletion, but does not cause an early one.
 
 use std::fmt;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use super::{Appender, Lifecycle, Log};
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
 use crate::segment::Segment;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Offset, Timestamp};
 
 /// [`Log::delete_records`] deletes up to this many segments before it returns, even beside producers.
@@ -60,7 +60,9 @@ impl Log {
         // Do this for all closed segments at once, so that the age of all segments with an unknown time
         // starts now.
         if let [closed @ .., _] = &self.segments()[..] {
-            closed.iter().for_each(|segment| segment.correct_file_time(moment));
+            for segment in closed {
+                segment.correct_file_time(moment);
+            }
         }
         let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         let (count, unsynced) = {
@@ -110,6 +112,27 @@ impl Log {
         let segment =
             &segments[segments.partition_point(|segment| segment.base() <= offset).saturating_sub(1)];
         if segment.size() == 0 { 0 } else { now.millis_since(segment.last_written(now)).max(0) }
+    }
+
+    /// Counts all segments as written `by_ms` later, but not later than now.
+    pub(crate) fn make_younger(&self, by_ms: i64) {
+        let _appender = self.appender();
+        self.segments().iter().for_each(|segment| segment.make_younger(by_ms));
+    }
+
+    /// Sets the modification time of every segment to the time of its last write. Returns whether that succeeded.
+    pub(crate) fn rewrite_file_times(&self, now: Moment) -> bool {
+        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(self.lifecycle(), Lifecycle::Closed | Lifecycle::Deleted) {
+            return true;
+        }
+        let rewrite = |segment: &&Arc<Segment>| {
+            let _appender = self.appender();
+            segment.file_time_changed();
+            segment.correct_file_time(now)
+        };
+        let segments = self.segments();
+        segments.iter().filter(rewrite).count() == segments.len()
     }
 
     /// How many of the oldest segments may be removed.

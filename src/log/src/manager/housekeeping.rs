@@ -92,6 +92,9 @@ impl LogManager {
             )
         };
         let logs = if retention || checkpoint { self.logs() } else { Vec::new() };
+        if retention {
+            self.end_clock_lag(&logs, moment);
+        }
         let mut has_removed = false;
         for log in &logs {
             if self.interrupted.load(Ordering::Acquire) {

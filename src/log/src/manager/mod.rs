@@ -1,6 +1,7 @@
 //! Manages all logs of a broker in all its data directories.
 
 mod clean;
+mod clock_lag;
 mod create;
 mod delete;
 mod dir;
@@ -21,6 +22,7 @@ use crate::storage::Storage;
 use crate::tail::DEFAULT_TAIL_BYTES;
 use crate::uuid_text::DirectoryId;
 use crate::volume::FlushObserver;
+use clock_lag::ClockLag;
 pub use create::NewLog;
 use delete::DeletedFolder;
 use dir::DataDir;
@@ -175,6 +177,7 @@ pub struct LogManager {
     /// Logs whose folders are missing although they had stable records, and a lower bound of each log's end.
     missing: Mutex<BTreeMap<TopicPartition, Offset>>,
     last_runs: Mutex<LastRuns>,
+    clock_lag: Mutex<ClockLag>,
     closed: AtomicBool,
     /// Whether the periodic work must end early, because the broker stops.
     interrupted: AtomicBool,

@@ -1,5 +1,6 @@
 //! Opens the data directories and creates logs in them.
 
+use super::clock_lag::ClockLag;
 use super::delete::DeletedFolder;
 use super::dir::DataDir;
 use super::{CommitMode, LogManager, LogManagerConfig, delete, set_aside_logs};
@@ -74,6 +75,7 @@ impl LogManager {
                 }
             });
         }
+        let clock_lag = Mutex::new(ClockLag::open(&*storage, &dirs));
         let set_aside = set_aside_logs::find(&*storage, &dirs)?;
         dirs.iter().for_each(|dir| dir.volume.disk_space.take_reserve());
         tracing::info!(logs = logs.len(), dirs = dirs.len(), "logs opened");
@@ -88,6 +90,7 @@ impl LogManager {
             failed_deletes: Mutex::default(),
             missing: Mutex::new(missing),
             last_runs: Mutex::default(),
+            clock_lag,
             closed: AtomicBool::new(false),
             interrupted: AtomicBool::new(false),
             committers,

@@ -23,6 +23,8 @@ use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
 const COPY_BYTES: usize = 4 << 20;
 /// When a segment of a copy has this size, the copy continues in the next segment.
 const COPIED_SEGMENT_BYTES: u64 = 512 << 20;
+/// A time that no clock has reached.
+const YEAR_2100: Timestamp = Timestamp(4_102_444_800_000);
 
 impl LogManager {
     /// All folders that were set aside, from all data directories.
@@ -139,6 +141,9 @@ impl LogManager {
         dir.volume.check()?;
         dir.volume.forget_on_disk(&[partition])?;
         let path = dir.path().join(partition.to_string());
+        // Otherwise retention could delete the records as soon as a user has restored them.
+        let renewed = restart_retention(&*self.storage, &found.path);
+        renewed.map_err(|err| StorageError::io("set the times of the files in", &found.path, err))?;
         let io = |err| StorageError::io("rename", &found.path, err);
         self.storage.rename(&found.path, &path).map_err(io)?;
         self.storage.sync_dir(dir.path()).map_err(io)?;
@@ -267,10 +272,21 @@ fn read_folder(storage: &dyn Storage, path: PathBuf, name: &str) -> Option<SetAs
     Some(SetAside { partition, topic_id, path, log_bytes, topic, log })
 }
 
+fn is_segment(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == LOG_EXTENSION)
+}
+
+/// Dates all segments in a folder in the future. Their age then counts from the next round of retention, whatever the
+/// clock shows now.
+fn restart_retention(storage: &dyn Storage, folder: &Path) -> io::Result<()> {
+    let files = storage.list(folder)?.into_iter().map(|entry| folder.join(entry.name));
+    let mut segments = files.filter(|path| is_segment(path));
+    segments.try_for_each(|path| storage.open(&path, OpenMode::ReadWrite)?.set_modified(YEAR_2100))
+}
+
 /// Bytes of all readable segments in a folder.
 fn log_bytes(storage: &dyn Storage, folder: &Path) -> u64 {
-    let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == LOG_EXTENSION);
     let files = storage.list(folder).unwrap_or_default().into_iter().map(|entry| folder.join(entry.name));
     let len = |path: PathBuf| -> io::Result<u64> { storage.open(&path, OpenMode::Read)?.len() };
-    files.filter(is_segment).map(|path| len(path).unwrap_or(0)).sum()
+    files.filter(|path| is_segment(path)).map(|path| len(path).unwrap_or(0)).sum()
 }

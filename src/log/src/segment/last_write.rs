@@ -3,9 +3,10 @@
 //!
 //! A running process knows the time from its appends. After a restart the modification time of the `.log`
 //! file is used. If records were copied from another replica or the file was rewritten, that time is wrong
-//! and is corrected.
+//! and is corrected. `manager/clock_lag.rs` handles a machine whose clock was behind.
 
-use super::Segment;
+use super::{Segment, locked};
+use crate::storage::OpenMode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use thalweg_core::{Moment, Timestamp};
@@ -74,21 +75,33 @@ impl Segment {
     }
 
     /// Notes that the file was changed without a new record, so that its modification time is wrong.
-    pub(super) fn file_time_changed(&self) {
+    pub fn file_time_changed(&self) {
         self.last_write.differs.store(true, Ordering::Relaxed);
     }
 
-    /// Replaces an unknown time by the present one, and corrects the modification time of the file. Must not
-    /// run at the same time as an append.
-    pub fn correct_file_time(&self, now: Moment) {
+    /// Moves the time of the last write forward. The caller holds the append lock.
+    pub fn make_younger(&self, by_ms: i64) {
+        if self.size() > 0 {
+            let at = &self.last_write.at;
+            at.store(at.load(Ordering::Relaxed).saturating_add(by_ms), Ordering::Relaxed);
+        }
+    }
+
+    /// Replaces an unknown time by the present one, and corrects the modification time of the file. Returns whether that
+    /// succeeded. If not, the next call tries again. Must not run at the same time as an append.
+    pub fn correct_file_time(&self, now: Moment) -> bool {
         let age = now.steady.millis_since(self.last_written(now.steady));
         if self.size() == 0 || !self.last_write.differs.swap(false, Ordering::Relaxed) {
-            return;
+            return true;
         }
-        let stored = self.file().and_then(|file| file.set_modified(now.wall.saturating_add_millis(-age)));
-        if let Err(error) = stored {
-            // After a restart the records are then kept longer.
-            tracing::debug!(path = %self.path().display(), %error, "cannot set a segment's time");
+        // A closed file stays closed, because all segments of a broker may need a correction at once.
+        let open = locked(&self.file).clone();
+        let file = open.map_or_else(|| self.location.storage.open(&self.path(), OpenMode::ReadWrite), Ok);
+        let stored = file.and_then(|file| file.set_modified(now.wall.saturating_add_millis(-age)));
+        if let Err(error) = &stored {
+            self.file_time_changed();
+            tracing::debug!(path = %self.path().display(), %error, "cannot set a segment's time yet");
         }
+        stored.is_ok()
     }
 }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
-use thalweg_core::{Moment, Offset, Timestamp};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_core::{Moment, Offset, Timestamp, TopicId};
+use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, ReadBound};
 
 const HOUR: i64 = 3_600_000;
@@ -42,6 +42,10 @@ impl Broker {
         &self.running.as_ref().unwrap().1
     }
 
+    fn manager(&self) -> &LogManager {
+        &self.running.as_ref().unwrap().0
+    }
+
     fn start(&mut self, now: Timestamp) {
         let (config, storage) = (manager_config(&[PathBuf::from("/data")]), Arc::new(self.sim.clone()));
         let manager = LogManager::open(storage, config, now, &|_| self.config.clone()).unwrap();
@@ -55,6 +59,34 @@ impl Broker {
         manager.close(None).unwrap();
         drop((manager, log));
         self.start(now);
+    }
+
+    /// Ends the process without closing anything, and starts it again.
+    fn kill_and_start(&mut self, now: Timestamp) {
+        self.manager().run_committers();
+        self.running = None;
+        self.start(now);
+    }
+
+    /// Appends old records at the steady time `now`, while the machine's clock shows `machine`.
+    fn import(&self, machine: Timestamp, now: Moment) {
+        self.sim.set_time(machine);
+        self.manager().compare_clock(machine, now);
+        for _ in 0..20 {
+            self.log().append_as_leader(&plain(0, 300), EPOCH, now.steady).unwrap();
+        }
+        self.log().set_high_watermark(self.log().log_end_offset());
+    }
+
+    /// The periodic work, with clocks that agree.
+    fn housekeeping(&self, now: Moment) {
+        self.sim.set_time(now.wall);
+        self.manager().compare_clock(now.wall, now);
+        self.manager().housekeeping(now);
+    }
+
+    fn has_note(&self) -> bool {
+        self.sim.exists(Path::new("/data/clock-lag")).unwrap()
     }
 
     /// Appends a record with this timestamp. The disk's clock shows the same time.
@@ -162,6 +194,105 @@ fn timestamps_save_such_records_also_after_a_start_with_a_clock_that_is_a_little
     // The wall time is the controller's.
     assert_eq!(broker.left(Moment { steady: later(-HOUR), wall: later(1_000) }), 20);
     assert_eq!(broker.left(Moment { steady: later(WEEK + 1), wall: later(WEEK + HOUR) }), 0);
+}
+
+/// Brokers that imported records at `NOW` with a clock that was 30 days behind. Each has learned that in another way.
+fn brokers_with_a_late_clock() -> [Broker; 3] {
+    let behind = later(-30 * DAY);
+    let started_behind = || {
+        let mut broker = Broker::new(week());
+        broker.restart(behind);
+        broker
+    };
+    let set_back = Broker::new(week());
+    set_back.import(behind, Moment { wall: behind, steady: NOW });
+    let told_by_controller = started_behind();
+    told_by_controller.import(behind, Moment { wall: NOW, steady: behind });
+    let set_forward = started_behind();
+    set_forward.import(behind, behind.into());
+    set_forward.manager().compare_clock(NOW, Moment { wall: NOW, steady: behind });
+    [set_back, told_by_controller, set_forward]
+}
+
+#[test]
+fn old_records_that_were_written_with_a_late_clock_survive_a_restart() {
+    for restart in [Broker::restart, Broker::kill_and_start] {
+        for (case, mut broker) in brokers_with_a_late_clock().into_iter().enumerate() {
+            restart(&mut broker, later(DAY));
+            assert_eq!(broker.left(later(WEEK)), 20, "case {case}");
+            assert_eq!(broker.left(later(WEEK + HOUR)), 0, "case {case}");
+        }
+    }
+}
+
+#[test]
+fn the_note_about_a_late_clock_ends_when_the_file_times_are_corrected() {
+    let mut broker = Broker::new(week());
+    let behind = later(-30 * DAY);
+    broker.import(behind, Moment { wall: behind, steady: NOW });
+    for hours in 1..=3 {
+        let now = Moment { wall: later(hours * HOUR - 30 * DAY), steady: later(hours * HOUR) };
+        broker.housekeeping(now);
+        assert!(broker.has_note(), "the clock is still behind");
+    }
+    broker.housekeeping(later(4 * HOUR).into());
+    broker.manager().apply_retention_soon();
+    broker.housekeeping(later(4 * HOUR + 1_000).into());
+    assert!(broker.has_note(), "the corrected times may not be on the disk yet");
+    broker.housekeeping(later(5 * HOUR).into());
+    assert!(!broker.has_note());
+    broker.kill_and_start(later(DAY));
+    assert_eq!(broker.left(later(WEEK)), 20);
+    assert_eq!(broker.left(later(WEEK + 1)), 0);
+}
+
+#[test]
+fn file_times_are_corrected_even_if_the_disk_had_no_space_for_the_note() {
+    let mut broker = Broker::new(week());
+    let behind = later(-30 * DAY);
+    broker.sim.fail_nth_on("clock-lag", &[OpKind::Write], 1, FaultError::NoSpace);
+    broker.import(behind, Moment { wall: behind, steady: NOW });
+    assert!(!broker.has_note());
+    broker.sim.fail_nth_on("clock-lag", &[OpKind::Write], 1, FaultError::NoSpace);
+    broker.housekeeping(later(HOUR).into());
+    assert!(!broker.has_note());
+    broker.kill_and_start(later(DAY));
+    assert_eq!(broker.left(later(WEEK)), 20);
+    assert_eq!(broker.left(later(WEEK + 1)), 0);
+}
+
+#[test]
+fn a_clock_that_is_right_or_nearly_right_needs_no_note() {
+    let broker = Broker::new(week());
+    broker.import(later(-5_000), NOW.into());
+    assert!(!broker.has_note());
+}
+
+#[test]
+fn a_damaged_note_about_the_clock_starts_retention_again() {
+    let [mut broker, ..] = brokers_with_a_late_clock();
+    broker.sim.flip_bit(Path::new("/data/clock-lag"), 0, 1).unwrap();
+    broker.restart(later(DAY));
+    assert_eq!(broker.left(later(DAY)), 20);
+    assert_eq!(broker.left(later(DAY + WEEK)), 20);
+    assert_eq!(broker.left(later(DAY + WEEK + 1)), 0);
+}
+
+#[test]
+fn retention_starts_again_for_a_log_that_was_set_aside() {
+    let mut broker = Broker::new(week());
+    let (partition, id) = (tp("aside", 0), Some(TopicId([1; 16])));
+    let (manager, log) = broker.running.as_mut().unwrap();
+    *log = manager.get_or_create(&partition, id, week(), NOW).unwrap();
+    (0..20).for_each(|_| broker.append(0, NOW));
+    let (manager, log) = broker.running.as_mut().unwrap();
+    assert!(manager.set_log_aside(&partition, None).unwrap());
+    *log = manager.get_or_create(&partition, id, week(), later(30 * DAY)).unwrap();
+    broker.restart(later(31 * DAY));
+    let (manager, log) = broker.running.as_mut().unwrap();
+    *log = manager.get(&partition).unwrap();
+    assert_eq!(broker.left(later(31 * DAY)), 20);
+    assert_eq!(broker.left(later(31 * DAY + WEEK + 1)), 0);
 }
 
 #[test]

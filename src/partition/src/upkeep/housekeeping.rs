@@ -13,7 +13,8 @@ use tokio::task::JoinError;
 /// How often topics with write caching are checked for `flush.ms`. That setting is no more precise than this.
 const FLUSH_TICK: Duration = Duration::from_millis(250);
 
-/// Requests the flushes that `flush.ms` asks for. This is cheap, because the committers do the work.
+/// Requests the flushes that `flush.ms` asks for, and lets the logs note if the machine's clock is behind. The committers
+/// do the flushes.
 pub async fn flush_due(
     replicas: Arc<ReplicaManager>,
     clock: Arc<ClusterClock>,
@@ -24,8 +25,12 @@ pub async fn flush_due(
             () = tokio::time::sleep(FLUSH_TICK) => {}
             () = shutdown.triggered() => return Ok(()),
         }
-        let (replicas, now) = (Arc::clone(&replicas), clock.steady());
-        blocking::run(move || replicas.logs().flush_due(now)).await?;
+        let (replicas, clock) = (Arc::clone(&replicas), Arc::clone(&clock));
+        blocking::run(move || {
+            replicas.logs().flush_due(clock.steady());
+            replicas.logs().compare_clock(clock.now(), clock.latest());
+        })
+        .await?;
     }
 }
 
