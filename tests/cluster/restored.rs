@@ -72,6 +72,8 @@ fn restoring_old_controllers_under_running_brokers_loses_nothing() {
     create_after_restart(&cluster, "new");
     produce(&cluster, "new", 0, 100);
     produce(&cluster, "old", 50, 100);
+    create_after_restart(&cluster, "unwanted");
+    produce(&cluster, "unwanted", 0, 10);
 
     stop_controllers(&mut cluster);
     for id in cluster.controller_ids() {
@@ -95,12 +97,15 @@ fn restoring_old_controllers_under_running_brokers_loses_nothing() {
         health.contains("thalweg cluster set-aside restore new").then_some(())
     });
     // A replica that is set aside after the topic was restored would stay there.
-    eventually("each broker has set its replica aside", || {
+    eventually("each broker has set its replicas aside", || {
         let listed = cluster.cli(&["cluster", "set-aside"]).run().text();
-        (listed.lines().filter(|line| line.starts_with("new ")).count() == 3).then_some(())
+        let count = |topic: &str| listed.lines().filter(|line| line.starts_with(topic)).count();
+        (count("new ") == 3 && count("unwanted ") == 3).then_some(())
     });
-    cluster.cli(&["cluster", "set-aside", "restore"]).run().ok();
+    cluster.cli(&["cluster", "set-aside", "restore", "new"]).run().ok();
     await_records(&cluster, "new", 100);
+    let deleted = cluster.cli(&["cluster", "set-aside", "delete", "unwanted"]).run().ok();
+    assert_eq!(deleted.text(), "3 folders deleted\n");
     await_health(&cluster);
     let listed = cluster.cli(&["topic", "list"]).run().ok().text();
     let listed: Vec<&str> = listed.lines().collect();

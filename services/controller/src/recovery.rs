@@ -357,8 +357,13 @@ impl Recoveries {
         match left(&received) {
             0 => Ok(v1::DeleteSetAsideResponse { deleted: u32::try_from(folders).unwrap_or(u32::MAX) }),
             left => {
+                let topics = received.set_aside(&image);
+                let holders = wanted.iter().filter_map(|id| topics.get(id)).flatten();
+                let brokers: BTreeSet<_> = holders.map(|(broker, _)| broker.to_string()).collect();
+                let brokers = Vec::from_iter(brokers).join(", ");
                 let message = format!(
-                    "{left} of {folders} folders are not deleted yet; look at the brokers' logs, and try again"
+                    "{left} of {folders} folders are not deleted yet, on broker {brokers}; start each that is down, \
+                     look at the logs of the others, and try again"
                 );
                 Err(ApiError::new(ErrorCode::RequestTimedOut, message))
             }

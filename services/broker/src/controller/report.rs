@@ -63,6 +63,8 @@ pub struct Reporter {
     checked_at: Option<Instant>,
     /// The partitions whose set-aside data is reported as a problem.
     reported_set_aside: BTreeSet<String>,
+    /// Whether the controllers may have a report that lists set-aside data. They keep it until the next report.
+    may_be_listed: bool,
 }
 
 impl Reporter {
@@ -77,6 +79,7 @@ impl Reporter {
             offline: Default::default(),
             checked_at: None,
             reported_set_aside: BTreeSet::new(),
+            may_be_listed: false,
         }
     }
 
@@ -111,9 +114,13 @@ impl Reporter {
     async fn report(&mut self) -> bool {
         self.update_controller_problem();
         let set_aside = self.node.engine.replicas.logs().set_aside();
-        self.update_set_aside_problems(&set_aside);
+        // The last problem ends only when the controllers no longer list the data.
+        if !set_aside.is_empty() {
+            self.may_be_listed = true;
+            self.update_set_aside_problems(&set_aside);
+        }
         let image = self.node.engine.metadata.snapshot();
-        let has_news = image.without_isr_count() > 0 || !set_aside.is_empty() || self.outdated.is_some();
+        let has_news = image.without_isr_count() > 0 || self.may_be_listed || self.outdated.is_some();
         if !has_news {
             self.update_leaderless_problems(Reasons::new());
             return !self.waiting.is_empty();
@@ -131,6 +138,10 @@ impl Reporter {
         match self.node.controller.report_data(request, REPORT_TIMEOUT).await {
             Ok(answer) => {
                 self.outdated = None;
+                if set_aside.is_empty() {
+                    self.may_be_listed = false;
+                    self.update_set_aside_problems(&[]);
+                }
                 self.node.engine.problems.clear(ProblemKind::WaitingPartition, "");
                 self.update_leaderless_problems(reasons_from_controllers(&answer.waiting));
                 self.delete(answer.delete_set_aside).await;

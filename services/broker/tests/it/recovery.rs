@@ -108,6 +108,36 @@ async fn a_topic_unknown_to_restored_controllers_is_set_aside_and_can_be_restore
 }
 
 #[tokio::test]
+async fn the_controllers_learn_that_the_last_set_aside_folder_is_gone() {
+    let mut cluster = cluster().await;
+    let copy = cluster.controller.image();
+    cluster.topic("new", 1, &[]).await;
+    let id = cluster.controller.image().topic("new").unwrap().id;
+    cluster.stop().await.unwrap();
+    cluster.controller.restore(copy, 2);
+    cluster.restart().await;
+    let pause = || tokio::time::sleep(std::time::Duration::from_millis(20));
+    // After the recovery, the folder is the only reason for a report.
+    let recovered = async {
+        while cluster.produce(produce_batch("old", 0, batch(&["c"]), v1::Acks::All)).await.is_err() {
+            pause().await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, recovered).await.unwrap();
+    let listed = || cluster.controller.reports.lock().unwrap().last().unwrap().set_aside.len();
+    assert_eq!(listed(), 1);
+
+    assert_eq!(cluster.broker.as_ref().unwrap().replicas().logs().delete_set_aside(id).unwrap(), 1);
+    let ended = async {
+        while !problems(&cluster, ProblemKind::DataSetAside).await.is_empty() {
+            pause().await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, ended).await.unwrap();
+    assert_eq!(listed(), 0);
+}
+
+#[tokio::test]
 async fn data_of_a_provably_deleted_topic_is_removed_without_a_command() {
     let mut cluster = cluster().await;
     cluster.topic("again", 1, &[]).await;
