@@ -10,5 +10,6 @@ mod joining;
 mod kills;
 mod many;
 mod moving;
+mod no_copy;
 mod settings;
 mod voters;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_core::backoff::Backoff;
 use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
-use thalweg_core::{BrokerId, ClusterId};
+use thalweg_core::{BrokerId, ClusterId, TopicName};
 pub use thalweg_partition::upkeep::{
     CleanerConfig, DEFAULT_CLEANER_BACKOFF, DEFAULT_CLEANER_THREADS, MAX_CLEANER_THREADS,
 };
@@ -49,6 +49,8 @@ pub struct BrokerConfig {
     /// How many bytes of stored records are checked each second. This finds damage while another replica
     /// still has the records. 0 turns the check off.
     pub scan_rate: u64,
+    /// Topics whose damaged records are given up if no replica that answers has them.
+    pub drop_damaged_records: Vec<TopicName>,
     /// Intervals and timeouts.
     pub intervals: BrokerIntervals,
     /// The HTTP/2 and connection limits of both ports. Those for each address apply only to the port for clients.
@@ -90,6 +92,7 @@ impl BrokerConfig {
             replication: ReplicationConfig::default(),
             cleaner: CleanerConfig::default(),
             scan_rate: DEFAULT_SCAN_RATE,
+            drop_damaged_records: Vec::new(),
             intervals: BrokerIntervals::default(),
             server: ServerConfig::default(),
             tls: None,

@@ -116,7 +116,7 @@ pub enum OutputFormat {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a complete cluster in one process, for development and tests
-    Dev(DevArgs),
+    Dev(Box<DevArgs>),
     /// Run a controller, which stores cluster metadata and elects partition leaders
     Controller(ControllerArgs),
     /// Run a broker, which stores partitions, or list, drain and unregister brokers

@@ -63,7 +63,7 @@ pub fn main() -> ExitCode {
 async fn run(cli: Cli) -> Result<(), CliError> {
     let Cli { global, command } = cli;
     match command {
-        Command::Dev(args) => commands::serve::dev(&global, args).await,
+        Command::Dev(args) => commands::serve::dev(&global, *args).await,
         Command::Controller(args) => commands::serve::controller(&global, args).await,
         Command::Broker(mut args) => match args.command.take() {
             Some(command) => commands::broker::run(&global, command).await,

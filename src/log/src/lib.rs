@@ -44,7 +44,7 @@ pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_
 pub use disk_space::DiskSpaceState;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use log::{
-    Appended, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, ReadBound,
+    Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, ReadBound,
     RecoveryReport, SegmentRepair, TailRead, TailReader,
 };
 pub use manager::{

@@ -11,7 +11,7 @@ use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::topic_changes::KnownTopic;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
+use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId, TopicName};
 use thalweg_proto::{ApiError, Detail};
 use thalweg_runtime::Shutdown;
 
@@ -36,6 +36,8 @@ pub struct Engine {
     pub hand_overs: HandOverRequests,
     /// The limit for consumers that read old data.
     pub bulk_reads: Arc<BulkReads>,
+    /// Topics whose damaged records are given up if no replica that answers has them.
+    pub drop_damaged_records: Vec<TopicName>,
     /// Counters of the background scan.
     pub scanned: ScanCounts,
     /// After a shutdown begins, writes that are already appended may still be acknowledged for this long.

@@ -232,6 +232,7 @@ fn new_node(
         isr_checks: IsrChecks::default(),
         hand_overs: HandOverRequests::default(),
         bulk_reads: Arc::default(),
+        drop_damaged_records: config.drop_damaged_records.clone(),
         scanned: ScanCounts::default(),
         answer_grace: config.intervals.answer_grace,
         shutdown,

@@ -69,8 +69,15 @@ impl Cluster {
 
     /// Starts the broker again on the same disk.
     pub async fn restart(&mut self) {
+        self.restart_with(|_| {}).await;
+    }
+
+    /// Like [`restart`](Cluster::restart), with another configuration.
+    pub async fn restart_with(&mut self, change: impl FnOnce(&mut BrokerConfig)) {
         self.shutdown = Shutdown::new();
-        let broker = run(config(&self.controllers), &self.storage, &self.shutdown).await.unwrap();
+        let mut config = config(&self.controllers);
+        change(&mut config);
+        let broker = run(config, &self.storage, &self.shutdown).await.unwrap();
         self.channel = connect(&broker).await;
         self.broker = Some(broker);
     }

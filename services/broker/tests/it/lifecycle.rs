@@ -225,7 +225,7 @@ async fn a_failed_disk_ends_the_broker_and_a_full_disk_does_not() {
 }
 
 #[tokio::test]
-async fn a_broker_reports_lost_flushed_records_once() {
+async fn a_broker_reports_lost_flushed_records_until_they_are_dropped() {
     // Catalogue 11: the cluster must not treat this replica as complete.
     let mut cluster = Cluster::start().await;
     cluster.topic("t", 1, &[]).await;
@@ -241,11 +241,27 @@ async fn a_broker_reports_lost_flushed_records_once() {
     sim.remove_file(Path::new("/data/.kafka_cleanshutdown")).unwrap();
     cluster.restart().await;
     assert_eq!(*cluster.controller.damaged.lock().unwrap(), [false, true]);
-    // No other replica has the records, so the broker serves those that are left.
-    let left = cluster.values("t", 0).await.len();
-    assert!((1..10).contains(&left), "{left}");
+    // No other replica has the damaged record. Its offset is not used again.
+    let completed = async {
+        while cluster.end_offset("t", 0).await != 10 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, completed).await.unwrap();
     cluster.produce(produce_batch("t", 0, batch(&["new"]), v1::Acks::All)).await.unwrap();
     cluster.stop().await.unwrap();
+
+    cluster.restart_with(|config| config.drop_damaged_records = vec![TopicName::new("t").unwrap()]).await;
+    let logs = std::sync::Arc::clone(cluster.broker.as_ref().unwrap().replicas().logs());
+    let repaired = async move {
+        while logs.is_damaged() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, repaired).await.unwrap();
+    let offsets: Vec<_> = cluster.values("t", 0).await.into_iter().map(|(offset, _)| offset).collect();
+    assert_eq!(offsets, [0, 1, 2, 3, 4, 6, 7, 8, 9, 10]);
+    cluster.stop().await.unwrap();
     cluster.restart().await;
-    assert_eq!(*cluster.controller.damaged.lock().unwrap(), [false, true, false]);
+    assert_eq!(*cluster.controller.damaged.lock().unwrap(), [false, true, true, false]);
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use thalweg_broker::config as broker;
 use thalweg_controller as controller;
 use thalweg_controller::Voter;
+use thalweg_core::TopicName;
 use thalweg_runtime::config::{HostPort, parse_bytes, parse_duration};
 
 /// The commands that read a settings file.
@@ -90,6 +91,8 @@ pub struct DevArgs {
     pub access: AccessArgs,
     #[command(flatten)]
     pub cleaner: CleanerArgs,
+    #[command(flatten)]
+    pub repair: RepairArgs,
     #[command(flatten)]
     pub groups: GroupConfigArgs,
     #[command(flatten)]
@@ -230,6 +233,15 @@ pub struct ControllerArgs {
     pub raft_tick: Duration,
 }
 
+/// What brokers do with damaged records.
+#[derive(Debug, Clone, Args)]
+pub struct RepairArgs {
+    /// Give up the damaged records of these topics if no replica that answers has them. Readers then skip them. Remove
+    /// this flag afterwards
+    #[arg(long, env = "THALWEG_DROP_DAMAGED_RECORDS", value_name = "TOPIC,...", value_delimiter = ',', value_parser = TopicName::new)]
+    pub drop_damaged_records: Vec<TopicName>,
+}
+
 /// `thalweg broker` runs a broker; `thalweg broker list`, `drain` and `unregister` manage running ones.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -303,4 +315,6 @@ pub struct BrokerArgs {
     pub access: AccessArgs,
     #[command(flatten)]
     pub cleaner: CleanerArgs,
+    #[command(flatten)]
+    pub repair: RepairArgs,
 }

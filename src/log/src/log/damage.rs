@@ -13,13 +13,17 @@ use crate::cleaner::CleanError;
 use crate::error::{ReadError, StorageError};
 use crate::leader_epoch::LeaderEpochs;
 use crate::producer_state::ProducerStates;
-use crate::segment::{BatchScan, CleanedSegment, Segment};
+use crate::segment::{BatchScan, CleanedSegment, IntactBatches, Segment};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::batch::{BatchIter, BatchRef, check_crc, empty_batch};
 use thalweg_core::planted::{Bug, is_any_planted, planted};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+
+/// The place of the leader epoch in a batch.
+const EPOCH_BYTES: Range<usize> = 12..16;
 
 /// A range of records that cannot be read here.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +77,7 @@ impl Log {
     /// records.
     pub fn set_complete(&self) {
         self.unconfirmed.store(false, Ordering::Release);
+        self.forget_cut();
         if self.incomplete.swap(false, Ordering::AcqRel) {
             tracing::info!(partition = %self.topic_partition(), end = %self.log_end_offset(), "the log is complete again");
         }
@@ -363,6 +368,56 @@ impl SegmentRepair {
             self.next = self.end;
         }
         Ok(())
+    }
+
+    /// Continues without another replica. Adds the intact batches of the damaged segment from
+    /// [`next_offset`](SegmentRepair::next_offset) up to the next damage. If there is none, gives up the records up to the
+    /// next intact batch, and returns their offsets. Readers skip them like compacted records.
+    pub fn continue_alone(&mut self) -> Result<Option<Range<Offset>>, ReadError> {
+        let (start, old) = (self.next, Arc::clone(&self.old));
+        let epochs = self.log.appender().epochs.epochs().clone();
+        let mut gap_end = self.end;
+        let file = match old.open_file() {
+            Err(err) if !err.is_lost_file() => return Err(err.into()),
+            file => file.ok().filter(|_| !old.is_foreign()),
+        };
+        if let Some(file) = file {
+            let io = |err| StorageError::io("read", &old.path(), err);
+            let size = old.size().min(file.len().map_err(io)?);
+            let mut batches =
+                IntactBatches::new(&*file, 0..size, old.base()..self.end, self.log.may_have_gaps());
+            while let Some(intact) = batches.next().map_err(io)? {
+                let header = intact.batch.header;
+                if header.base_offset < self.next || header.next_offset() > self.end {
+                    continue;
+                }
+                if intact.from > self.next {
+                    gap_end = header.base_offset;
+                    break;
+                }
+                // No checksum covers the leader epoch, so it may be what is damaged.
+                let mut batch = batches.bytes(&intact).map_err(io)?.to_vec();
+                let epoch = epochs.epoch_at(header.base_offset).unwrap_or(header.leader_epoch);
+                batch[EPOCH_BYTES].copy_from_slice(&epoch.get().to_be_bytes());
+                self.append(&batch, Offset::ZERO)?;
+            }
+        }
+        if self.next > start {
+            return Ok(None);
+        }
+        let epoch = epochs.epoch_at(start).unwrap_or(self.last_epoch).max(LeaderEpoch(0));
+        // One batch spans at most this many offsets.
+        let gap_end = gap_end.min(start.advance(i32::MAX.into()));
+        self.append(&empty_batch(start, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
+        // A transaction stays aborted, even if its marker is dropped. If the old index is lost too, nothing is known.
+        let mut aborted = Vec::new();
+        let _ = old.aborted_between(start, Offset(i64::MAX), |entry| aborted.push(entry));
+        if let Some(new) = &mut self.new {
+            let mut dropped =
+                aborted.into_iter().filter(|entry| (start..gap_end).contains(&entry.last_offset));
+            dropped.try_for_each(|entry| new.note_aborted(entry))?;
+        }
+        Ok(Some(start..gap_end))
     }
 
     /// Replaces the damaged segment by the copy. The change is stable when this returns. Readers see either

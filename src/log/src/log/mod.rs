@@ -14,6 +14,7 @@
 mod aborts;
 mod append;
 mod clean;
+mod cut;
 mod damage;
 mod detached;
 mod fence;
@@ -36,6 +37,7 @@ mod undecided;
 pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
 pub(crate) use clean::{Cleanable, LastBatch};
+pub use cut::CutFile;
 pub use damage::{DamagedRange, SegmentRepair};
 pub use fence::{Fenced, LogMode, LogPosition};
 use flush::SyncPosition;
@@ -125,6 +127,7 @@ pub struct Log {
     lifecycle: AtomicU8,
     listener: RwLock<Option<Weak<dyn FlushListener>>>,
     report: RecoveryReport,
+    cut: cut::CutRecords,
 }
 
 /// State that only one append at a time may use.

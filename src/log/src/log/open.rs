@@ -4,13 +4,13 @@ use super::producers::{self, Restored};
 use super::recover::{self, Known, Recovered};
 use super::segment_list::SegmentList;
 use super::undecided::Undecided;
-use super::{Appender, Log, foreign};
+use super::{Appender, CutFile, Log, foreign};
 use crate::config::LogConfig;
 use crate::data_dir;
 use crate::error::{OpenError, ReadError, StorageError};
 use crate::index::{aborted, offset, path_of, time};
 use crate::journal::JournaledRecords;
-use crate::leader_epoch::{self, LeaderEpochFile, LeaderEpochs};
+use crate::leader_epoch::{self, EpochStart, LeaderEpochFile, LeaderEpochs};
 use crate::pool::Memory;
 use crate::producer_state::{EndedTransaction, ProducerStates};
 use crate::segment::{BatchScan, LOG_EXTENSION, Location, Segment, finish_swaps};
@@ -42,6 +42,10 @@ pub struct RecoveryReport {
     /// Records that were stable and are missing: `[from, to)`. The disk lost or changed them. `None` after an
     /// ordinary crash.
     pub lost_stable: Option<(Offset, Offset)>,
+    /// The records below this offset were committed and stable.
+    pub committed: Offset,
+    /// The files that keep the stable records that were cut off, in the order of their offsets.
+    pub cut_files: Vec<CutFile>,
 }
 
 /// Everything that is needed to open a log.
@@ -76,7 +80,7 @@ impl Log {
     pub(crate) fn open(open: OpenLog) -> Result<Arc<Log>, OpenError> {
         let OpenLog { location, config, now, .. } = &open;
         let mut report = RecoveryReport::default();
-        let (mut segments, lost_aborts) = find_segments(location, config, open.log_start)?;
+        let (mut segments, lost_aborts) = find_segments(&open, &mut report.cut_files)?;
         // After a crash, the file that the foreign one replaced may have had records above the recovery point.
         let lacks_end = foreign::mark(&open, &mut segments) && !open.clean;
         let trusted = if open.clean { trusted_end(&segments, open.recovery_point) } else { None };
@@ -87,27 +91,29 @@ impl Log {
         let high_watermark_counts = !config.write_caching && open.journaled.is_empty();
         let stable =
             if high_watermark_counts { recovery_point.max(open.high_watermark) } else { recovery_point };
+        report.committed = stable.min(open.high_watermark);
         let found = match trusted {
-            Some(end) => {
-                Recovered { segments, end, scanned_from: end, epochs: Vec::new(), scanned: Vec::new() }
-            }
+            Some(end) => Recovered::unscanned(segments, end),
             None => {
                 report.recovered = true;
                 let may_skip = config.cleanup_compact || open.cleaned.is_some();
                 let journaled = !open.journaled.is_empty();
                 let known = Known { recovery_point, stable, may_skip, journaled };
                 let unscanned = foreign::take_unscannable(&mut segments);
-                let found = recover::recover(location, segments, &known, &mut report)?;
+                let found = recover::recover(location, config, segments, &known, &mut report)?;
                 let mut found = match recover::restore(location, config, &found, &open.journaled)? {
                     // Scan again to get the indexes, the epochs and the end of the restored log.
-                    Some(segments) => recover::recover(location, segments, &known, &mut report)?,
+                    Some(segments) => recover::recover(location, config, segments, &known, &mut report)?,
                     None => found,
                 };
                 found.segments.splice(..0, unscanned);
                 found
             }
         };
-        let known_stable = stable.max(end_of(&open.journaled));
+        report.cut_files.sort();
+        report.cut_files.dedup();
+        let before_cuts = report.cut_files.iter().map(|file| file.stable);
+        let known_stable = before_cuts.fold(stable.max(end_of(&open.journaled)), Offset::max);
         if found.end < known_stable {
             report.lost_stable = Some((found.end, known_stable));
             tracing::error!(
@@ -116,15 +122,18 @@ impl Log {
             );
         }
         let mut epochs = open_epochs(location, &found, recovery_point)?;
-        let Recovered { mut segments, mut end, scanned, .. } = found;
+        let Recovered { mut segments, mut end, scanned, damaged: unscanned, .. } = found;
         if end < open.log_start {
             // The remaining records were deleted before the crash.
             segments = start_at(location, config, &segments, open.log_start)?;
             end = open.log_start;
             epochs.clear()?;
         }
-        let (segments, damaged) =
+        let (segments, mut damaged) =
             check_segments(location, config, segments, &open, known_start, &lost_aborts)?;
+        let is_left = |base: Offset| segments.iter().any(|segment| segment.base() == base);
+        let noted = unscanned.into_iter().filter(|part| part.must_be_noted && is_left(part.segment));
+        damaged.extend(noted.map(|part| (part.segment, part.reason)));
         remove_unused(location, &segments, &lost_aborts)?;
         let log_start = open.log_start.max(segments[0].base());
         epochs.truncate_from_start(log_start)?;
@@ -166,7 +175,7 @@ impl Log {
         if let Some((_, known_end)) = log.report.lost_stable {
             log.mark_end_missing(known_end);
         }
-        if lacks_end {
+        if lacks_end || !log.report.cut_files.is_empty() {
             log.mark_end_missing(known_stable);
         }
         for (base, reason) in damaged {
@@ -254,6 +263,7 @@ fn assemble(
         lifecycle: AtomicU8::new(super::Lifecycle::Open as u8),
         listener: RwLock::new(None),
         report,
+        cut: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);
     if was_compacted {
@@ -274,12 +284,12 @@ fn end_of(journaled: &[JournaledRecords]) -> Offset {
 
 /// Opens the segments of the folder, oldest first, and removes what a crash left over. Returns at least one
 /// segment. Also returns the base offsets of segments that are missing, but whose indexes of aborted
-/// transactions exist.
+/// transactions exist. Adds the files that an earlier recovery has left to `cut_files`.
 fn find_segments(
-    location: &Location,
-    config: &LogConfig,
-    log_start: Offset,
+    open: &OpenLog,
+    cut_files: &mut Vec<CutFile>,
 ) -> Result<(Vec<Arc<Segment>>, BTreeSet<Offset>), OpenError> {
+    let (location, config, log_start) = (&open.location, &open.config, open.log_start);
     let (storage, dir) = (&*location.storage, &location.dir);
     let io = |action, err| StorageError::io(action, dir, err);
     data_dir::remove_leftovers(storage, dir)?;
@@ -291,7 +301,7 @@ fn find_segments(
             Some((base, LOG_EXTENSION)) => drop(bases.insert(base)),
             Some((base, offset::EXTENSION | time::EXTENSION)) => indexes.push((base, entry.name)),
             Some((base, aborted::EXTENSION)) => drop(aborts.insert(base)),
-            _ => {}
+            _ => cut_files.extend(CutFile::named(&entry.name)),
         }
     }
     for (_, name) in indexes.iter().filter(|(base, _)| !bases.contains(base)) {
@@ -307,10 +317,10 @@ fn find_segments(
         segments.push(Arc::new(segment));
     }
     // A crash or a full disk during a roll may leave an empty last segment. It is not needed, and may be
-    // inside the range of another segment.
-    while let [.., last] = &segments[..]
+    // inside the range of another segment. But after an empty segment for lost records, it shows where they end.
+    while let [.., before, last] = &segments[..]
         && last.size() == 0
-        && segments.len() > 1
+        && !(before.size() == 0 && Some(last.base()) <= open.recovery_point)
     {
         last.remove()?;
         segments.pop();
@@ -469,9 +479,15 @@ fn open_epochs(
         }
         Err(err) => return Err(err.into()),
     };
-    // From `scanned_from` on the scan is right, and below it the file is right.
+    // From `scanned_from` on the scan is right, and below it the file is right. In a damaged part, the file knows
+    // where an epoch began.
+    let is_unread =
+        |epoch: &&EpochStart| found.damaged.iter().any(|part| part.offsets.contains(&epoch.start));
+    let mut starts: Vec<_> =
+        epochs.entries().iter().filter(is_unread).chain(&found.epochs).copied().collect();
+    starts.sort_by_key(|epoch| epoch.start);
     epochs.truncate_from_end(found.scanned_from);
-    for start in &found.epochs {
+    for start in &starts {
         epochs.assign(start.epoch, start.start);
     }
     epochs.truncate_from_end(found.end);

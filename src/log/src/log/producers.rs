@@ -71,7 +71,7 @@ pub(super) fn replay(
             Err(err) => return Err(err),
         };
         let file = segment.open_file()?;
-        let mut scan = BatchScan::headers(&*file, start.position, segment.size());
+        let mut scan = segment.scan_headers(&*file, start.position);
         loop {
             let next = scan.next().and_then(|batch| {
                 let Some(batch) = batch else { return Ok(None) };

@@ -1,13 +1,14 @@
 //! Recovery after a crash: checks every batch from the recovery point on. The log then ends after the last
 //! undamaged batch.
 
-use super::RecoveryReport;
+use super::{CutFile, RecoveryReport, cut};
 use crate::config::LogConfig;
 use crate::error::{OpenError, StorageError};
 use crate::journal::JournaledRecords;
 use crate::leader_epoch::EpochStart;
-use crate::segment::{BatchScan, Location, ScanError, Scanned, Segment};
+use crate::segment::{BatchScan, IntactBatches, Location, ScanError, Scanned, Segment};
 use std::io::{ErrorKind, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 use thalweg_core::Offset;
 use thalweg_core::batch::BatchIter;
@@ -30,6 +31,26 @@ pub(super) struct Recovered {
     /// The scanned segments that are undamaged now, and whether they have control batches. Their indexes of
     /// aborted transactions must be built again.
     pub scanned: Vec<(Offset, bool)>,
+    /// The damage in closed segments that stay.
+    pub damaged: Vec<DamagedPart>,
+}
+
+impl Recovered {
+    /// A log that needs no scan.
+    pub fn unscanned(segments: Vec<Arc<Segment>>, end: Offset) -> Recovered {
+        let (epochs, scanned, damaged) = Default::default();
+        Recovered { segments, end, scanned_from: end, epochs, scanned, damaged }
+    }
+}
+
+/// The part of a closed segment from its first damaged batch on.
+pub(super) struct DamagedPart {
+    /// The base offset of the segment.
+    pub segment: Offset,
+    pub offsets: Range<Offset>,
+    pub reason: String,
+    /// Whether the segment's end may not show the damage.
+    pub must_be_noted: bool,
 }
 
 /// How much of one segment is undamaged.
@@ -58,7 +79,8 @@ pub(super) struct Known {
 
 /// Scans the segments, starting with the one that contains the recovery point. The log is cut at the first
 /// damage in a segment that was not completely stable, because offsets must not have holes. A damaged segment
-/// that was completely stable stays, and is later copied again from another replica.
+/// that was completely stable stays, and is later copied again from another replica. If stable records are cut off,
+/// their bytes are [kept](cut).
 ///
 /// Inside a segment offsets may be missing: compaction removed the batches, here or on the replica from which
 /// they were copied. The topic's policy does not show this: it may have changed. Damage by the disk leaves
@@ -70,6 +92,7 @@ pub(super) struct Known {
 /// replica.
 pub(super) fn recover(
     location: &Location,
+    config: &LogConfig,
     mut segments: Vec<Arc<Segment>>,
     known: &Known,
     report: &mut RecoveryReport,
@@ -80,7 +103,7 @@ pub(super) fn recover(
     let first = segments.partition_point(|segment| segment.base() < recovery_point).saturating_sub(1);
     let scanned_from = segments[first].base();
     let mut end = scanned_from;
-    let (mut epochs, mut scanned) = (Vec::new(), Vec::new());
+    let (mut epochs, mut scanned, mut damaged) = (Vec::new(), Vec::new(), Vec::new());
     let mut i = first;
     while i < segments.len() {
         let segment = Arc::clone(&segments[i]);
@@ -89,6 +112,9 @@ pub(super) fn recover(
         let follows = base == end || (base > end && base <= stable);
         if i > first && !follows {
             let reason = format!("the segment {} does not continue the log", segment.base());
+            if end < stable {
+                keep_segments(location, &segments[i..], stable, report);
+            }
             remove_from(location, &mut segments, i, &reason, report)?;
             break;
         }
@@ -104,20 +130,33 @@ pub(super) fn recover(
             continue;
         }
         let next = segments.get(i + 1).map(|next| next.base());
+        let size = segment.size();
         let scan = scan(&segment, next, recovery_point, may_skip, &mut epochs)?;
         report.scanned_segments += 1;
         end = scan.end;
         let is_last = i + 1 == segments.len();
         if let Some(reason) = &scan.damage
-            && next.is_some_and(|next| next <= stable)
+            && let Some(next) = next.filter(|next| *next <= stable)
         {
-            // This segment was completely stable, and so was the start of the next one. Its end offset shows
-            // the damage later.
+            // This segment was completely stable, and so was the start of the next one.
             report.reason.get_or_insert_with(|| reason.clone());
+            let offsets = scan.end..next;
+            let has_more =
+                epochs_after_damage(&segment, scan.size..size, offsets.clone(), may_skip, &mut epochs)?;
+            if has_more {
+                segments[i] = reopen(location, config, &segment)?;
+                segments[i].distrust_headers();
+            }
+            let must_be_noted = has_more || (may_skip && scan.end < next);
+            damaged.push(DamagedPart { segment: base, offsets, reason: reason.clone(), must_be_noted });
             i += 1;
             continue;
         }
         if let Some(reason) = &scan.damage {
+            if scan.end < stable {
+                keep(location, &segment, scan.size, CutFile { offset: scan.end, stable }, report);
+                keep_segments(location, &segments[i + 1..], stable, report);
+            }
             cut(location, &segment, &scan, reason, report)?;
             remove_from(location, &mut segments, i + 1, reason, report)?;
         }
@@ -130,7 +169,66 @@ pub(super) fn recover(
         }
         i += 1;
     }
-    Ok(Recovered { segments, end, scanned_from, epochs, scanned })
+    Ok(Recovered { segments, end, scanned_from, epochs, scanned, damaged })
+}
+
+/// Adds the leader epochs of the intact batches in a damaged part. Returns whether there is such a batch.
+fn epochs_after_damage(
+    segment: &Segment,
+    bytes: Range<u64>,
+    offsets: Range<Offset>,
+    may_skip: bool,
+    epochs: &mut Vec<EpochStart>,
+) -> Result<bool, OpenError> {
+    let (file, end) = (segment.open_file()?, offsets.end);
+    let mut batches = IntactBatches::new(&*file, bytes, offsets, may_skip);
+    let mut has_any = false;
+    while let Some(intact) = batches.next().map_err(|err| StorageError::io("scan", &segment.path(), err))? {
+        let header = intact.batch.header;
+        if header.next_offset() > end {
+            // The file has the name of another segment.
+            break;
+        }
+        has_any = true;
+        if epochs.last().is_none_or(|last| last.epoch < header.leader_epoch) {
+            epochs.push(EpochStart { epoch: header.leader_epoch, start: header.base_offset });
+        }
+    }
+    Ok(has_any)
+}
+
+/// Opens a segment again, with all bytes of its file.
+fn reopen(location: &Location, config: &LogConfig, segment: &Segment) -> Result<Arc<Segment>, OpenError> {
+    segment.close_file();
+    let opened = Segment::open(location.clone(), segment.base(), config);
+    let opened = opened.map_err(|err| StorageError::io("open a segment in", &location.dir, err))?;
+    if segment.has_aborts() {
+        opened.found_abort_index();
+    }
+    Ok(Arc::new(opened))
+}
+
+/// Keeps the bytes of a segment from `position` on. A full disk must not prevent the log from opening.
+fn keep(location: &Location, segment: &Segment, position: u64, file: CutFile, report: &mut RecoveryReport) {
+    let partition = &location.partition;
+    match cut::keep(location, segment, position, &file) {
+        Ok(()) => {
+            tracing::warn!(%partition, file = file.name(), "the records after the damage are kept in a file");
+            report.cut_files.push(file);
+        }
+        Err(err) => tracing::error!(%partition, error = %err, "cannot keep the records after the damage"),
+    }
+}
+
+fn keep_segments(
+    location: &Location,
+    segments: &[Arc<Segment>],
+    stable: Offset,
+    report: &mut RecoveryReport,
+) {
+    for segment in segments.iter().filter(|segment| segment.size() > 0) {
+        keep(location, segment, 0, CutFile { offset: segment.base(), stable }, report);
+    }
 }
 
 /// Appends the records from the journal that are beyond the log's end, because the segment file lost them.
@@ -165,14 +263,7 @@ pub(super) fn restore(
     tracing::info!(
         partition = %location.partition, from = %found.end, to = %end, "records were put back from the commit journal"
     );
-    last.close_file();
-    let has_aborts = last.has_aborts();
-    let last = Segment::open(location.clone(), last.base(), config);
-    let last = last.map_err(|err| StorageError::io("open a segment in", &location.dir, err))?;
-    if has_aborts {
-        last.found_abort_index();
-    }
-    Ok(Some(before.iter().cloned().chain([Arc::new(last)]).collect()))
+    Ok(Some(before.iter().cloned().chain([reopen(location, config, last)?]).collect()))
 }
 
 /// Checks the batches of a segment. If a batch reaches into the next segment, the file has the name of

@@ -8,6 +8,7 @@ mod aligned_buffer;
 mod cleaned;
 mod first_batch;
 mod index;
+mod intact;
 mod last_write;
 mod lookup;
 mod scan;
@@ -15,6 +16,7 @@ mod write;
 
 pub(crate) use cleaned::{CleanedSegment, SwapFailure, finish_swaps};
 pub(crate) use index::MaxTimestamp;
+pub(crate) use intact::IntactBatches;
 pub(crate) use scan::{BatchScan, ScanError, Scanned};
 
 use crate::config::LogConfig;
@@ -76,6 +78,8 @@ pub(crate) struct Segment {
     first_batch: Mutex<Option<FirstBatch>>,
     /// Whether the file belongs to another partition.
     foreign: AtomicBool,
+    /// Whether the file is known to have a damaged batch, whose header may look right.
+    has_damaged_batch: AtomicBool,
     last_write: LastWrite,
     /// Whether the segment was used since the last [`Segment::release_if_unused`].
     used: AtomicBool,
@@ -132,6 +136,7 @@ impl Segment {
             first_timestamp: Mutex::new(None),
             first_batch: Mutex::new(None),
             foreign: AtomicBool::new(false),
+            has_damaged_batch: AtomicBool::new(false),
             last_write,
             used: AtomicBool::new(false),
             retired: AtomicBool::new(false),
@@ -176,6 +181,20 @@ impl Segment {
 
     fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
+    }
+
+    /// Notes that the file has a damaged batch.
+    pub fn distrust_headers(&self) {
+        self.has_damaged_batch.store(true, Ordering::Relaxed);
+    }
+
+    /// Scans the headers in the segment's `file` from `position` on. After [`Segment::distrust_headers`], the scan
+    /// also checks the checksums.
+    pub fn scan_headers<'a>(&self, file: &'a dyn LogFile, position: u64) -> BatchScan<'a> {
+        match self.has_damaged_batch.load(Ordering::Relaxed) {
+            true => BatchScan::checked(file, position, self.size()),
+            false => BatchScan::headers(file, position, self.size()),
+        }
     }
 
     pub fn base(&self) -> Offset {

@@ -101,11 +101,15 @@ fn c11_a_flipped_bit_below_the_recovery_point_is_found_and_told() {
     let report = log.recovery_report();
     assert_eq!(report.lost_stable, Some((Offset(5), Offset(10))), "{report:?}");
     assert!(report.reason.as_deref().unwrap().contains("checksum"), "{report:?}");
-    // The damage is remembered until the records are copied again, even if the log looks intact at the next
-    // start.
+    // The damage is remembered until the records are copied again.
     assert!(manager.is_damaged() && log.is_incomplete());
     drop((log, manager));
     sim.power_cut();
+    let (manager, log) = start(&storage, &config);
+    assert_eq!(log.recovery_report().lost_stable, Some((Offset(5), Offset(10))));
+    drop((log, manager));
+    // This holds even if the log looks intact at the next start.
+    sim.remove_file(&Path::new(DIR).join("t-0/00000000000000000005.10.cut")).unwrap();
     let (manager, log) = start(&storage, &config);
     assert!(manager.is_damaged() && log.recovery_report().lost_stable.is_none());
     manager.forget_repaired();

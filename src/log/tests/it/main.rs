@@ -11,6 +11,7 @@ mod compaction_faults;
 mod compaction_model;
 mod conformance;
 mod crash;
+mod cut;
 mod damage;
 mod disk_full;
 mod foreign;

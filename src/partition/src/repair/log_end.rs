@@ -4,6 +4,7 @@
 //! Meanwhile the partition has no leader, and followers must try again later. Otherwise they would truncate
 //! their logs to what is left here.
 
+use super::cut_records;
 use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
@@ -85,11 +86,15 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
             report_waiting(engine, partition, &silent);
             return false;
         }
-        if is_known_lost {
-            tracing::error!(
-                partition = %subject, from = %log.log_end_offset(), to = %log.known_end(),
-                "no replica has these records any more"
-            );
+        if let Err(error) = cut_records::append_again(engine, partition, epoch).await {
+            let message =
+                format!("{subject} has no leader, because its log cannot be completed after damage: {error}");
+            let remedy = "if the disk is full, free space; the broker tries again by itself";
+            engine.problems.set(ProblemKind::WaitingPartition, &subject, message, remedy);
+            return false;
+        }
+        if log.known_end() > log.log_end_offset() {
+            report_loss(engine, partition);
         }
         engine.problems.clear(ProblemKind::WaitingPartition, &subject);
         return match engine.replicas.lead_after_repair(partition, epoch) {
@@ -99,6 +104,21 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
                 false
             }
         };
+    }
+}
+
+/// Reports records at the log's end that no replica has. New records get their offsets.
+fn report_loss(engine: &Engine, partition: &Partition) {
+    let (subject, log) = (partition.topic_partition().to_string(), partition.log());
+    let (from, committed) = (log.log_end_offset(), log.recovery_report().committed);
+    tracing::error!(partition = %subject, %from, to = %log.known_end(), "no replica has these records any more");
+    if from < committed {
+        let last = committed.get() - 1;
+        let message = format!(
+            "the records {from} to {last} of {subject} are lost on all replicas; new records get their offsets"
+        );
+        let remedy = "see docs/runbooks/damaged-data.md; a restart of this broker ends this report";
+        engine.problems.set(ProblemKind::DamagedData, &format!("end of {subject}"), message, remedy);
     }
 }
 

@@ -4,11 +4,13 @@
 //!   opening, reading, scan ──► damage noted in the log ──► a round over all partitions that lack records
 //!                                                           ├─ segments: replaces damaged segments
 //!                                                           └─ log_end: copies a missing end, then leads
+//!                                                               └─ cut_records: if no replica's log has it
 //!   other_replicas ──► ReadReplica (serve): any replica answers, also one that does not lead
 //! ```
 //! A follower that lacks its log's end copies it from the leader as always. Nothing here deletes records
-//! unless another replica has a copy.
+//! unless another replica has a copy, or a user has asked for it.
 
+mod cut_records;
 mod log_end;
 mod other_replicas;
 mod scan;
@@ -86,6 +88,8 @@ fn is_lacking(partition: &Partition) -> bool {
 
 async fn repair(engine: Arc<Engine>, partition: Arc<Partition>, begun: Instant) -> bool {
     // Replace damaged segments first, because another replica may read them to copy the log's end.
-    let whole = segments::replace_damaged(&engine, &partition).await;
-    log_end::complete(&engine, &partition, begun).await && whole
+    let whole = segments::replace_damaged(&engine, &partition, begun).await;
+    let is_complete = log_end::complete(&engine, &partition, begun).await;
+    // A lost end may have become a missing segment.
+    is_complete && whole && partition.log().damaged().is_empty()
 }

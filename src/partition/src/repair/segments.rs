@@ -6,19 +6,25 @@ use crate::problems::ProblemKind;
 use crate::replicas::HandOverReason;
 use crate::replicas::Partition;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_core::{BrokerId, Offset};
 use thalweg_log::{SegmentRepair, StorageError};
 use thalweg_runtime::blocking;
+use tokio::time::Instant;
 
-/// Replaces the damaged segments of a log, one after the other. Returns whether no damage is left.
-pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>) -> bool {
+/// How long other replicas have to answer before damaged records are dropped. They may be starting too.
+const WAIT_BEFORE_DROP: Duration = Duration::from_secs(20);
+
+/// Replaces the damaged segments of a log, one after the other. Returns whether no damage is left. `begun` is the
+/// time of the first attempt.
+pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: Instant) -> bool {
     let log = partition.log();
     let subject = partition.topic_partition().to_string();
     while let Some(damaged) = log.damaged().into_iter().next() {
         // Meanwhile a replica that has all records should lead, if there is one.
         engine.hand_overs.request(partition, HandOverReason::Damaged);
-        let begun = Arc::clone(log);
-        let repair = match blocking::run(move || begun.begin_repair()).await {
+        let damaged_log = Arc::clone(log);
+        let repair = match blocking::run(move || damaged_log.begin_repair()).await {
             Ok(Ok(Some(repair))) => repair,
             // Retention has deleted the segment, or the log is being compacted.
             Ok(Ok(None)) => return log.damaged().is_empty(),
@@ -28,7 +34,7 @@ pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>) -
             }
             Err(_) => return false,
         };
-        match copy(engine, partition, repair).await {
+        match copy(engine, partition, repair, begun).await {
             Ok(true) => {
                 partition.repaired();
                 continue;
@@ -44,7 +50,15 @@ pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>) -
              answers that has them: {}",
             damaged.from, damaged.reason
         );
-        let remedy = "start the other brokers that hold a replica; if no copy is left, continue to read after the damage (docs/runbooks/damaged-data.md)";
+        let topic = &partition.topic_partition().topic;
+        let first = match partition.role().replicas.len() {
+            1 => "restore the files from a backup, or",
+            _ => "start the other brokers that hold a replica; if no copy is left,",
+        };
+        let remedy = format!(
+            "{first} give up only the damaged records: start this broker with --drop-damaged-records {topic} \
+             (docs/runbooks/damaged-data.md)"
+        );
         engine.problems.set(ProblemKind::DamagedData, &subject, message, remedy);
         return false;
     }
@@ -57,17 +71,44 @@ async fn copy(
     engine: &Arc<Engine>,
     partition: &Arc<Partition>,
     repair: SegmentRepair,
+    begun: Instant,
 ) -> Result<bool, StorageError> {
     let mut repair = Some(repair);
-    for id in other_replicas::others(engine, partition) {
-        repair = copy_from(engine, partition, id, repair).await;
-        if repair.as_ref().is_none_or(SegmentRepair::is_complete) {
+    let may_drop = engine.drop_damaged_records.contains(&partition.topic_partition().topic)
+        && (partition.role().replicas.len() == 1 || begun.elapsed() >= WAIT_BEFORE_DROP);
+    let is_done = |repair: &Option<SegmentRepair>| repair.as_ref().is_none_or(SegmentRepair::is_complete);
+    loop {
+        for id in other_replicas::others(engine, partition) {
+            repair = copy_from(engine, partition, id, repair).await;
+        }
+        if is_done(&repair) || !may_drop {
             break;
         }
+        repair = continue_alone(partition, repair).await;
     }
     let Some(repair) = repair.filter(SegmentRepair::is_complete) else { return Ok(false) };
     // If the work panicked, or the process ends, the damage is still noted.
     blocking::run(move || repair.finish()).await.unwrap_or(Ok(())).map(|()| true)
+}
+
+/// Adds the next intact records of the damaged segment, or gives up the next damaged ones. `None` if the copy is lost.
+async fn continue_alone(partition: &Partition, repair: Option<SegmentRepair>) -> Option<SegmentRepair> {
+    let mut repair = repair?;
+    let step = blocking::run(move || repair.continue_alone().map(|dropped| (repair, dropped)));
+    let partition = partition.topic_partition();
+    match step.await.ok()? {
+        Ok((repair, dropped)) => {
+            if let Some(dropped) = dropped {
+                let (from, to) = (dropped.start.get(), dropped.end.get() - 1);
+                tracing::warn!(%partition, from, to, "damaged records are dropped, as --drop-damaged-records asks");
+            }
+            Some(repair)
+        }
+        Err(error) => {
+            tracing::warn!(%partition, %error, "the damaged records cannot be dropped yet");
+            None
+        }
+    }
 }
 
 /// Adds the records that one replica has. `None` if the copy is lost.

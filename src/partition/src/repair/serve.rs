@@ -78,7 +78,13 @@ fn answer(
             }
         }
     }
-    if request.max_bytes == 0 || offset < at.log_start || offset >= at.log_end {
+    if request.max_bytes == 0 || offset < at.log_start {
+        return Ok(answer);
+    }
+    if offset >= at.log_end {
+        // A recovery may have cut off these records, because an earlier batch was damaged. `next_offset` stays, because
+        // the log does not have them.
+        answer.record_batches = log.read_cut(offset).map_err(|error| errors::of_storage(&error))?.into();
         return Ok(answer);
     }
     let max_bytes = request.max_bytes.min(MAX_BYTES) as usize;

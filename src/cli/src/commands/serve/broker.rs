@@ -74,6 +74,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         access: args.access.config()?,
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,
+        drop_damaged_records: args.repair.drop_damaged_records,
         intervals: BrokerIntervals {
             session: args.broker_session,
             heartbeat: args.heartbeat_interval,

@@ -334,6 +334,7 @@ async fn start_brokers(
                 advertise.to_string()
             }),
             cleaner: args.cleaner.config(),
+            drop_damaged_records: args.repair.drop_damaged_records.clone(),
             tls: tls.cloned(),
             access: access.clone(),
             server: args.connection_limits.server(),
