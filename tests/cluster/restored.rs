@@ -1,7 +1,7 @@
 //! Controllers are restored from an older backup, or lost. The brokers' data must be kept, restored and
 //! served.
 
-use crate::harness::{Cluster, copy_folder, eventually, group_json};
+use crate::harness::{Cluster, Setup, copy_folder, eventually, group_json};
 use serde_json::Value;
 use std::fs;
 
@@ -185,4 +185,41 @@ fn lost_controllers_are_recovered_from_the_brokers() {
     produce(&cluster, "t", 50, 60);
     assert_eq!(read(&cluster, "10"), lines(50, 60), "the group continues at its committed offset");
     assert!(group_json(&cluster.bootstrap(), "g").is_some());
+}
+
+#[test]
+fn the_records_of_a_broker_that_returns_after_a_restore_without_it_can_be_read() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
+    cluster.cli(&["topic", "create", "t", "--partitions", "2", "--replication-factor", "1"]).run().ok();
+    let state = cluster.describe("t").remove(0);
+    let (away, produce) = (state.replicas[0], ["produce", "t", "--partition", "0"]);
+    cluster.cli(&produce).input(lines(0, 50)).run().ok();
+    let id = cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    // A stop saves the metadata beside the logs.
+    for broker in cluster.broker_ids() {
+        cluster.broker(broker).stop();
+    }
+    stop_controllers(&mut cluster);
+    fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
+    cluster.controller(1).set_flag("--cluster-id", &id);
+    start_controllers(&mut cluster);
+    cluster.broker(3 - away).start();
+    eventually("the topic is restored", || {
+        (cluster.cli(&["cluster", "set-aside", "restore", "t", "--without-missing"]).run().code == 0)
+            .then_some(())
+    });
+    cluster.cli(&produce).input("new\n").run().ok();
+
+    cluster.broker(away).start();
+    let advice = eventually("the restore fails with advice", || {
+        Some(cluster.cli(&["cluster", "set-aside", "restore", "t"]).run().stderr)
+            .filter(|text| text.contains("topic reassign"))
+    });
+    let command = advice.split("\"thalweg ").nth(1).unwrap().split('"').next().unwrap();
+    cluster.cli(&command.split(' ').collect::<Vec<_>>()).run().ok();
+    eventually("the records are restored", || {
+        let restore = ["cluster", "set-aside", "restore", "t", "--as", "old", "--without-missing"];
+        (cluster.cli(&restore).run().code == 0).then_some(())
+    });
+    await_records(&cluster, "old", 50);
 }

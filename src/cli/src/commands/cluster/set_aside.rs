@@ -3,9 +3,11 @@
 use crate::args::{Global, OutputFormat, SetAsideCommand};
 use crate::commands::refused;
 use crate::error::CliError;
-use crate::output::{print_json, print_line, print_lines, table};
+use crate::output::{comma, print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
-use thalweg_client::{Admin, proto};
+use std::collections::HashMap;
+use thalweg_client::{Admin, ClientError, proto};
+use thalweg_core::ErrorCode;
 
 /// Lists, restores or deletes set-aside data.
 pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand>) -> Result<(), CliError> {
@@ -19,10 +21,24 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
             }
         }
         Some(SetAsideCommand::Restore { topics, new_name, without_missing }) => {
+            let (advice, is_named) = (advice_for_replaced(admin, &topics).await, !topics.is_empty());
             let new_name = new_name.unwrap_or_default();
             let request = proto::RestoreSetAsideRequest { topics, new_name, without_missing };
-            let results = admin.restore_set_aside(request).await.map_err(|error| refused(error, None))?;
-            restored(global, &results)
+            let results = admin
+                .restore_set_aside(request)
+                .await
+                .map_err(|error| restore_error(error, advice.clone()))?;
+            restored(global, &results)?;
+            match advice {
+                Some(advice) if is_named => {
+                    Err(CliError::failed("some data stays set aside").with_hint(advice))
+                }
+                Some(advice) => {
+                    eprintln!("warning: some data stays set aside: {advice}");
+                    Ok(())
+                }
+                None => Ok(()),
+            }
         }
         Some(SetAsideCommand::Delete { topics }) => {
             let deleted = admin.delete_set_aside(&topics).await.map_err(|error| refused(error, None))?;
@@ -32,6 +48,39 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
             }
         }
     }
+}
+
+/// Says how to get back a set-aside replica of one of `names` whose partition has continued on other brokers. A restore
+/// does not change such a partition. `None` if there is no such replica, or if that cannot be found out.
+async fn advice_for_replaced(admin: &Admin, names: &[String]) -> Option<String> {
+    let mut data = admin.list_set_aside().await.ok()?;
+    data.retain(|one| names.is_empty() || names.contains(&one.topic) || names.contains(&one.topic_id));
+    let topics = admin.describe_topics(&[]).await.ok()?;
+    let topics: HashMap<_, _> = topics.iter().map(|topic| (&topic.topic_id, topic)).collect();
+    data.iter().find_map(|one| {
+        let topic = topics.get(&one.topic_id)?;
+        let state = topic.partitions.get(usize::try_from(one.partition).ok()?)?;
+        let (name, partition, broker) = (&topic.name, one.partition, one.broker_id);
+        (!state.isr.is_empty() && !state.replicas.contains(&broker)).then(|| {
+            format!(
+                "{name}-{partition} has continued without broker {broker}. Add that broker, which then sets aside only the records \
+                 that the partition lacks: \"thalweg topic reassign {name} --partition {partition} --replicas {},{broker} --wait\". \
+                 Then restore those with --as NEW-NAME --without-missing",
+                comma(&state.replicas)
+            )
+        })
+    })
+}
+
+fn restore_error(error: ClientError, advice: Option<String>) -> CliError {
+    let hint = match error.code() {
+        Some(ErrorCode::TopicAlreadyExists) => {
+            advice.unwrap_or_else(|| "choose another name with --as NEW-NAME".to_owned())
+        }
+        Some(ErrorCode::UnknownTopic) => "list what was set aside: thalweg cluster set-aside".to_owned(),
+        _ => return refused(error, None),
+    };
+    CliError::failed(error).with_hint(hint)
 }
 
 fn text(data: &[proto::SetAsideData]) -> Vec<String> {
