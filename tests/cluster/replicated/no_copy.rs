@@ -120,3 +120,21 @@ fn groups_work_again_when_the_damaged_offsets_are_dropped() {
     await_health(&cluster);
     assert!(cluster.broker(1).stderr_tail().contains("damaged records are dropped"));
 }
+
+#[test]
+fn a_move_and_a_drain_name_the_damage_that_stops_them() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
+    cluster.cli(&["topic", "create", "t", "--replication-factor", "1"]).run().ok();
+    produce(&cluster);
+    let holder = cluster.describe("t")[0].replicas[0];
+    cluster.broker(holder).stop();
+    damage(&cluster.broker_dir(holder), "t", 0, 2);
+    cluster.broker(holder).start();
+    let (holder, other) = (holder.to_string(), (3 - holder).to_string());
+    for command in
+        [&["topic", "reassign", "t", "--replicas", &other, "--wait"][..], &["broker", "drain", &holder]]
+    {
+        let ended = cluster.cli(command).run();
+        assert!(ended.code == 1 && ended.stderr.contains("--drop-damaged-records t"), "{}", ended.stderr);
+    }
+}

@@ -1,5 +1,6 @@
 //! `thalweg broker list|drain|unregister`.
 
+use super::cluster::damaged_replicas;
 use super::{change, connect, refused};
 use crate::args::{BrokerCommand, Global, OutputFormat};
 use crate::error::CliError;
@@ -107,15 +108,21 @@ async fn drain(global: &Global, admin: &Admin, id: i32, wait: Option<Duration>) 
 
 async fn progress(admin: &Admin, id: i32) -> Result<Progress, CliError> {
     let cluster = admin.describe_cluster().await.map_err(request_error)?;
-    let broker = cluster.brokers.into_iter().find(|broker| broker.id == id);
+    let broker = cluster.brokers.iter().find(|broker| broker.id == id);
     match broker {
         None => Ok(Progress::default()),
         Some(broker) if !broker.draining => {
             Err(CliError::failed(format_args!("the drain of broker {id} was cancelled")))
         }
         Some(broker) => {
-            let stuck = stuck(&broker);
-            Ok(Progress { left: broker.replica_count, stuck: stuck.replicas(), obstacles: stuck.obstacles() })
+            let stuck = stuck(broker);
+            let damaged: Vec<_> =
+                damaged_replicas(&cluster).filter(|damage| damage.broker_id == id).collect();
+            let mut obstacles = stuck.obstacles();
+            obstacles.extend(
+                damaged.first().map(|damage| format!("{}; what helps: {}", damage.message, damage.remedy)),
+            );
+            Ok(Progress { left: broker.replica_count, stuck: stuck.replicas() + damaged.len(), obstacles })
         }
     }
 }

@@ -146,8 +146,19 @@ fn complaints(cluster: &proto::DescribeClusterResponse) -> Vec<String> {
     complaints
 }
 
+/// The problems of replicas with damaged records that no other replica has. Such a replica cannot be copied.
+pub fn damaged_replicas(cluster: &proto::DescribeClusterResponse) -> impl Iterator<Item = &proto::Problem> {
+    // Other problems of this kind have a subject that is no partition's name.
+    let is_replica = |problem: &&proto::Problem| !problem.subject.contains(' ');
+    cluster
+        .problems
+        .iter()
+        .filter(|problem| problem.kind() == proto::ProblemKind::DamagedData)
+        .filter(is_replica)
+}
+
 /// Formats the problem of a broker, and its remedy if there is one.
-fn problem(problem: &proto::Problem) -> String {
+pub fn problem(problem: &proto::Problem) -> String {
     let proto::Problem { broker_id, message, remedy, .. } = problem;
     match remedy.as_str() {
         "" => format!("broker {broker_id}: {message}"),

@@ -1,7 +1,7 @@
 //! `thalweg topic reassign` and `elect-leaders`: change the replicas and leaders of partitions.
 
 use crate::args::{Global, OutputFormat};
-use crate::commands::{change, refused};
+use crate::commands::{change, cluster, refused};
 use crate::error::CliError;
 use crate::output::{comma, print_json, print_line, print_lines};
 use serde_json::{Value, json};
@@ -102,7 +102,19 @@ async fn all_partitions(admin: &Admin, topic: &str) -> Result<Vec<i32>, CliError
 
 async fn moving(admin: &Admin, topics: &[String]) -> Result<Vec<proto::Reassignment>, CliError> {
     let topic = topics.first().map(String::as_str);
-    admin.list_reassignments(topics).await.map_err(|error| refused(error, topic))
+    let mut moving = admin.list_reassignments(topics).await.map_err(|error| refused(error, topic))?;
+    // The metadata does not know of damage. Without an answer, the moves are shown without it.
+    if !moving.is_empty()
+        && let Ok(described) = admin.describe_cluster().await
+    {
+        for damage in cluster::damaged_replicas(&described) {
+            let is_blocked = |one: &&mut proto::Reassignment| {
+                one.obstacle.is_empty() && damage.subject == format!("{}-{}", one.topic, one.partition)
+            };
+            moving.iter_mut().filter(is_blocked).for_each(|one| one.obstacle = cluster::problem(damage));
+        }
+    }
+    Ok(moving)
 }
 
 async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(), CliError> {
