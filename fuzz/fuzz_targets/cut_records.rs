@@ -1,0 +1,46 @@
+//! Fuzzes the search for intact batches in a file that a recovery has cut off: any bytes stand around one batch.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use std::io::IoSlice;
+use std::path::Path;
+use std::sync::Arc;
+use thalweg_core::batch::{BatchIter, empty_batch};
+use thalweg_core::{
+    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
+};
+use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
+
+const FILE: &str = "/data/t-0/00000000000000000000.1000.cut";
+
+fn open(sim: &SimStorage) -> (LogManager, Arc<Log>) {
+    let mut config = LogManagerConfig::new(vec!["/data".into()], ClusterId(Arc::from("fuzz")), BrokerId(1));
+    config.commit_mode = CommitMode::Manual;
+    let storage: Arc<dyn Storage> = Arc::new(sim.clone());
+    let manager = LogManager::open(storage, config, Timestamp(1), &|_| LogConfig::default());
+    let manager = manager.expect("a damaged file does not prevent the start");
+    let partition = TopicPartition::new(TopicName::new("t").expect("the name is valid"), PartitionId(0));
+    let log = manager.get_or_create(&partition, None, LogConfig::default(), Timestamp(1));
+    (manager, log.expect("the log opens"))
+}
+
+fuzz_target!(|data: &[u8]| {
+    let sim = SimStorage::new(1);
+    drop(open(&sim));
+    let (before, after) = data.split_at(data.len() / 2);
+    let bytes = [before, &empty_batch(Offset(5), Offset(9), LeaderEpoch(0)), after].concat();
+    let file = sim.open(Path::new(FILE), OpenMode::Truncate).expect("the folder exists");
+    file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
+
+    let (_manager, log) = open(&sim);
+    let mut next = Some(Offset::ZERO);
+    while let Some(from) = next {
+        let batches = log.read_cut(from).expect("the disk has no faults");
+        for batch in BatchIter::new(&batches) {
+            let batch = batch.expect("only whole batches are returned");
+            assert!(batch.header.base_offset >= from);
+        }
+        next = log.next_cut_offset(from).expect("the disk has no faults");
+    }
+});
