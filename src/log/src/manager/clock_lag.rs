@@ -4,12 +4,15 @@
 //! them too old, and retention would delete records early. So each data directory notes in a file how far the clock
 //! was behind, and the next start counts every segment as that much younger. When the clock is right again,
 //! the modification times are corrected, and then the note is removed. Older versions ignore the file.
+//!
+//! Somebody else may set the times too, by copying the directory on a machine with any clock. An empty file with a fixed
+//! modification time shows that. The age of all segments then starts again.
 
 use super::LogManager;
 use super::dir::DataDir;
 use crate::log::Log;
-use crate::state_file;
-use crate::storage::Storage;
+use crate::state_file::{self, TEMP_SUFFIX};
+use crate::storage::{OpenMode, Storage};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -18,6 +21,10 @@ use thalweg_core::{Moment, Timestamp};
 
 /// The name of the note in a data directory. It is one line: the lag in milliseconds, and a checksum.
 const CLOCK_LAG: &str = "clock-lag";
+/// The name of the empty file whose modification time is [`CHECK_TIME`].
+const TIME_CHECK: &str = "file-time-check";
+/// A time in 2001, at which no broker ran.
+const CHECK_TIME: Timestamp = Timestamp(1_000_000_000_000);
 /// A clock may be behind by this many milliseconds without a note.
 const TOLERANCE_MS: i64 = 10_000;
 /// The time in which the kernel writes changed modification times to the disk, in milliseconds.
@@ -62,7 +69,8 @@ impl Clocks {
 impl ClockLag {
     /// Reads the notes, and makes the segments of each directory younger by its lag.
     pub(super) fn open(storage: &dyn Storage, dirs: &[DataDir]) -> ClockLag {
-        let noted: Vec<i64> = dirs.iter().map(|dir| read(storage, dir.path())).collect();
+        let lag = |dir: &Path| if has_changed_times(storage, dir) { i64::MAX } else { read(storage, dir) };
+        let noted: Vec<i64> = dirs.iter().map(|dir| lag(dir.path())).collect();
         for (dir, lag) in dirs.iter().zip(&noted).filter(|(_, lag)| **lag > 0) {
             dir.volume.logs().iter().for_each(|log| log.make_younger(*lag));
         }
@@ -144,6 +152,7 @@ impl LogManager {
             if dir.volume.failure().is_some() {
                 continue;
             }
+            write_time_check(&*self.storage, dir.path());
             match self.storage.remove_file(&dir.path().join(CLOCK_LAG)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     tracing::debug!(%error, "cannot remove the note about the clock yet");
@@ -158,6 +167,28 @@ impl LogManager {
     fn clock_lag(&self) -> MutexGuard<'_, ClockLag> {
         // The state is consistent between any two statements.
         self.clock_lag.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the files of a directory got new modification times, as in a copy. Creates the file that shows it, if it is
+/// missing.
+fn has_changed_times(storage: &dyn Storage, dir: &Path) -> bool {
+    match storage.open(&dir.join(TIME_CHECK), OpenMode::Read).and_then(|file| file.modified()) {
+        Ok(time) => time.is_some_and(|time| time.millis_since(CHECK_TIME).saturating_abs() > TOLERANCE_MS),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            write_time_check(storage, dir);
+            false
+        }
+        Err(_) => true,
+    }
+}
+
+/// Needs no sync: if a crash loses the file, the next start creates it.
+fn write_time_check(storage: &dyn Storage, dir: &Path) {
+    let new = dir.join(format!("{TIME_CHECK}{TEMP_SUFFIX}"));
+    let dated = storage.open(&new, OpenMode::Truncate).and_then(|file| file.set_modified(CHECK_TIME));
+    if let Err(error) = dated.and_then(|()| storage.rename(&new, &dir.join(TIME_CHECK))) {
+        tracing::debug!(dir = %dir.display(), %error, "cannot write the file that checks the modification times");
     }
 }
 

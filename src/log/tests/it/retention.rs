@@ -8,7 +8,7 @@ use std::sync::Arc;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
 use thalweg_core::{Moment, Offset, Timestamp, TopicId};
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, ReadBound};
 
 const HOUR: i64 = 3_600_000;
@@ -274,6 +274,26 @@ fn a_damaged_note_about_the_clock_starts_retention_again() {
     broker.sim.flip_bit(Path::new("/data/clock-lag"), 0, 1).unwrap();
     broker.restart(later(DAY));
     assert_eq!(broker.left(later(DAY)), 20);
+    assert_eq!(broker.left(later(DAY + WEEK)), 20);
+    assert_eq!(broker.left(later(DAY + WEEK + 1)), 0);
+}
+
+#[test]
+fn retention_starts_again_once_in_a_copy_that_was_made_with_a_late_clock() {
+    let mut broker = Broker::new(week());
+    (0..20).for_each(|_| broker.append(0, NOW));
+    broker.manager().close(None).unwrap();
+    broker.running = None;
+    for dir in [Path::new("/data"), Path::new("/data/t-0")] {
+        for entry in broker.sim.list(dir).unwrap().into_iter().filter(|entry| !entry.is_dir) {
+            let file = broker.sim.open(&dir.join(entry.name), OpenMode::ReadWrite).unwrap();
+            file.set_modified(later(-300 * DAY)).unwrap();
+        }
+    }
+    broker.start(later(DAY));
+    broker.housekeeping(later(DAY).into());
+    broker.housekeeping(later(DAY + HOUR).into());
+    broker.restart(later(2 * DAY));
     assert_eq!(broker.left(later(DAY + WEEK)), 20);
     assert_eq!(broker.left(later(DAY + WEEK + 1)), 0);
 }
