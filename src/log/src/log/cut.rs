@@ -5,9 +5,12 @@
 //! batches again. When the log is complete, the files are renamed to `OFFSET.N.damaged` and never read again. Only a
 //! user or the deletion of the partition removes them.
 
+use super::open::end_of;
 use super::{Log, LogMode};
 use crate::error::{AppendError, StorageError};
+use crate::journal::JournaledRecords;
 use crate::segment::{IntactBatches, Location, Segment};
+use crate::state_file;
 use crate::storage::OpenMode;
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -77,6 +80,30 @@ pub(super) fn keep(location: &Location, segment: &Segment, position: u64, file: 
         storage.sync_dir(&location.dir)
     };
     copy().inspect_err(|_| drop(storage.remove_file(&path)))
+}
+
+/// Keeps the records of the commit journal that do not continue a log that ends at `end`, because the journal is emptied
+/// next. Adds the new files to `files`. A full disk must not prevent the log from opening.
+pub(super) fn keep_journaled(
+    location: &Location,
+    journaled: &[JournaledRecords],
+    end: Offset,
+    files: &mut Vec<CutFile>,
+) {
+    let beyond = &journaled[journaled.iter().take_while(|piece| piece.from <= end).count()..];
+    for pieces in beyond.chunk_by(|piece, next| end_of(std::slice::from_ref(piece)) == next.from) {
+        let file = CutFile { offset: pieces[0].from, stable: end_of(pieces) };
+        if files.contains(&file) {
+            continue;
+        }
+        let bytes: Vec<u8> = pieces.iter().flat_map(|piece| &piece.batches).copied().collect();
+        match state_file::replace(&*location.storage, &location.dir.join(file.name()), &bytes) {
+            Ok(()) => files.push(file),
+            Err(error) => {
+                tracing::error!(partition = %location.partition, %error, "cannot keep the records of the journal")
+            }
+        }
+    }
 }
 
 /// Gives a cut file a name under which it is not read.
@@ -153,7 +180,12 @@ impl Log {
             at.store(to.get(), Ordering::Release);
         }
         drop((appender, flushing));
-        // A recovery accepts a gap only below the recovery point.
+        self.store_end()
+    }
+
+    /// Makes all records stable, and stores the log's end as its recovery point. A recovery accepts a gap only below that.
+    pub fn store_end(&self) -> Result<(), AppendError> {
+        self.flush()?;
         self.persist_epochs()?;
         Ok(self.volume.write_recovery_points().map_err(StorageError::from)?)
     }
@@ -184,7 +216,7 @@ impl Log {
             }
             *known = Some(runs);
         }
-        Ok(known.iter().flatten().copied().find(is_wanted))
+        Ok(known.iter().flatten().copied().filter(is_wanted).min_by_key(|run| run.from))
     }
 
     fn find_runs(&self, index: usize, runs: &mut Vec<Run>) -> io::Result<()> {

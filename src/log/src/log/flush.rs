@@ -98,7 +98,7 @@ impl Log {
     }
 
     /// Syncs all records appended so far and calls the listener. Blocks. Appends go on meanwhile.
-    pub fn flush(&self) -> Result<(), StorageError> {
+    pub(crate) fn flush(&self) -> Result<(), StorageError> {
         self.flush_if(true)
     }
 

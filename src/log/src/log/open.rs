@@ -4,7 +4,7 @@ use super::producers::{self, Restored};
 use super::recover::{self, Known, Recovered};
 use super::segment_list::SegmentList;
 use super::undecided::Undecided;
-use super::{Appender, CutFile, Log, foreign};
+use super::{Appender, CutFile, Log, cut, foreign};
 use crate::config::LogConfig;
 use crate::data_dir;
 use crate::error::{OpenError, ReadError, StorageError};
@@ -110,6 +110,7 @@ impl Log {
                 found
             }
         };
+        cut::keep_journaled(location, &open.journaled, found.end, &mut report.cut_files);
         report.cut_files.sort();
         report.cut_files.dedup();
         let before_cuts = report.cut_files.iter().map(|file| file.stable);
@@ -276,7 +277,7 @@ fn assemble(
 }
 
 /// The end offset of the last record in the journal.
-fn end_of(journaled: &[JournaledRecords]) -> Offset {
+pub(super) fn end_of(journaled: &[JournaledRecords]) -> Offset {
     let last =
         |piece: &JournaledRecords| Some(BatchIter::new(&piece.batches).last()?.ok()?.header.next_offset());
     journaled.last().and_then(last).unwrap_or(Offset::ZERO)

@@ -20,6 +20,7 @@ use crate::set_aside::{self, Note};
 use crate::storage::{OpenMode, Storage};
 use crate::tail::TailBudget;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -413,13 +414,16 @@ impl Opener<'_> {
     }
 }
 
-/// Whether all segments in a folder are empty.
+/// Whether all segments in a folder are empty, and no recovery has kept records there.
 fn holds_no_record(storage: &dyn Storage, path: &Path) -> Result<bool, StorageError> {
     let io = |err| StorageError::io("look into", path, err);
     for entry in storage.list(path).map_err(io)? {
         let file = path.join(&entry.name);
-        let is_segment = file.extension().is_some_and(|extension| extension == LOG_EXTENSION);
-        if is_segment && !storage.open(&file, OpenMode::Read).and_then(|file| file.is_empty()).map_err(io)? {
+        let has_batches =
+            |extension: &OsStr| [LOG_EXTENSION, "cut", "damaged"].iter().any(|known| extension == *known);
+        if file.extension().is_some_and(has_batches)
+            && !storage.open(&file, OpenMode::Read).and_then(|file| file.is_empty()).map_err(io)?
+        {
             return Ok(false);
         }
     }

@@ -163,3 +163,23 @@ fn records_after_a_gap_survive_a_power_cut() {
         );
     }
 }
+
+#[test]
+fn records_that_only_the_journal_has_survive_damage_before_them() {
+    let config = config(1 << 20, false);
+    let sim = killed(&config);
+    let (manager, log) = start(&sim, &config);
+    for _ in 0..3 {
+        log.append_as_leader(&plain(0, 20), EPOCH, NOW).unwrap();
+        manager.run_committers();
+    }
+    assert_eq!(log.flushed_offset(), Offset(RECORDS + 3));
+    drop((manager, log));
+    sim.power_cut_strict();
+    sim.cut(&first_segment(), RECORDS as u64 * batch_bytes()).unwrap();
+    sim.flip_bit(&first_segment(), 6 * batch_bytes() - 3, 0).unwrap();
+    let (_manager, log) = start(&sim, &config);
+    complete(&log);
+    let (found, damaged) = readable(&log);
+    assert_eq!((found.len() as i64, damaged), (RECORDS + 2, vec![(5, 5)]));
+}

@@ -14,10 +14,12 @@ use thalweg_runtime::blocking;
 
 /// Appends the records that recoveries have cut off, up to the first one that no replica has. A partition with a single
 /// replica continues after such records, and reports them as damaged. With more replicas that would stop the followers.
+/// `answered` are the other replicas that can be asked.
 pub async fn append_again(
     engine: &Arc<Engine>,
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
+    answered: &[BrokerId],
 ) -> Result<(), String> {
     let (log, others) = (partition.log(), other_replicas::others(engine, partition));
     // The replica whose file gave the last batches.
@@ -35,13 +37,13 @@ pub async fn append_again(
         if continues(engine.me, &own) && append(engine, log, own.into(), epoch).await? {
             taken = Some(engine.me);
         }
-        let is_lost = |taken: Option<BrokerId>| taken.is_none() && from < log.known_end();
-        if others.is_empty() && is_lost(taken) {
+        if others.is_empty() && taken.is_none() && from < log.known_end() {
             let next = with_log(log, move |log| log.next_cut_offset(from)).await?;
             with_log(log, move |log| log.skip_lost(next.unwrap_or(log.known_end()), epoch)).await?;
         }
-        for id in &others {
-            if !is_lost(taken) {
+        for id in answered {
+            // A log that lost records may not know how many.
+            if taken.is_some() || !log.is_incomplete() {
                 break;
             }
             let answer = other_replicas::read(engine, partition, *id, from, None, CHUNK_BYTES).await;
@@ -56,7 +58,10 @@ pub async fn append_again(
         }
         if log.log_end_offset() == from {
             // The cut files are not read again, so their records must be stable now.
-            return if from > first { with_log(log, Log::flush).await } else { Ok(()) };
+            // An earlier attempt may have appended them.
+            let has_gained = from > first || !log.recovery_report().cut_files.is_empty();
+            let has_gap = others.is_empty() && log.recovery_report().lost_stable.is_some();
+            return if has_gained || has_gap { with_log(log, Log::store_end).await } else { Ok(()) };
         }
         source = taken;
     }

@@ -86,7 +86,9 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
             report_waiting(engine, partition, &silent);
             return false;
         }
-        if let Err(error) = cut_records::append_again(engine, partition, epoch).await {
+        let answered: Vec<BrokerId> =
+            answers.iter().map(|(id, _)| *id).filter(|id| !silent.contains(id)).collect();
+        if let Err(error) = cut_records::append_again(engine, partition, epoch, &answered).await {
             let message =
                 format!("{subject} has no leader, because its log cannot be completed after damage: {error}");
             let remedy = "if the disk is full, free space; the broker tries again by itself";
