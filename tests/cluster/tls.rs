@@ -44,7 +44,10 @@ fn a_cluster_works_with_tls_on_every_port() {
         assert!(refused.stderr.contains("this port is for servers"), "{}", refused.stderr);
     }
     let (cert, key) = (certificates.path("localhost.crt"), certificates.path("localhost.key"));
-    health(&["--tls-cert-file", &cert, "--tls-key-file", &key]).ok();
+    // A controller is not ready during an election, which a busy machine can cause.
+    eventually("a server's certificate is accepted", || {
+        (health(&["--tls-cert-file", &cert, "--tls-key-file", &key]).code == 0).then_some(())
+    });
 }
 
 #[test]
