@@ -1,29 +1,17 @@
 //! Fuzzes the search for intact batches in a file that a recovery has cut off: any bytes stand around one batch.
 #![no_main]
 
+mod common;
+
+use common::open;
 use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::path::Path;
-use std::sync::Arc;
 use thalweg_core::batch::{BatchIter, empty_batch};
-use thalweg_core::{
-    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
-};
+use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
-use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
 
 const FILE: &str = "/data/t-0/00000000000000000000.1000.cut";
-
-fn open(sim: &SimStorage) -> (LogManager, Arc<Log>) {
-    let mut config = LogManagerConfig::new(vec!["/data".into()], ClusterId(Arc::from("fuzz")), BrokerId(1));
-    config.commit_mode = CommitMode::Manual;
-    let storage: Arc<dyn Storage> = Arc::new(sim.clone());
-    let manager = LogManager::open(storage, config, Timestamp(1), &|_| LogConfig::default());
-    let manager = manager.expect("a damaged file does not prevent the start");
-    let partition = TopicPartition::new(TopicName::new("t").expect("the name is valid"), PartitionId(0));
-    let log = manager.get_or_create(&partition, None, LogConfig::default(), Timestamp(1));
-    (manager, log.expect("the log opens"))
-}
 
 fuzz_target!(|data: &[u8]| {
     let sim = SimStorage::new(1);

@@ -1,30 +1,18 @@
 //! Fuzzes the file with the first batch of each segment: any bytes stand behind its header.
 #![no_main]
 
+mod common;
+
+use common::open;
 use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::path::Path;
-use std::sync::Arc;
 use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
 use thalweg_core::compression::Compression;
-use thalweg_core::{
-    BrokerId, ClusterId, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName, TopicPartition,
-};
+use thalweg_core::{LeaderEpoch, Timestamp};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
-use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
 
 const FILE: &str = "/data/first-batch-checkpoint";
-
-fn open(sim: &SimStorage) -> (LogManager, Arc<Log>) {
-    let mut config = LogManagerConfig::new(vec!["/data".into()], ClusterId(Arc::from("fuzz")), BrokerId(1));
-    config.commit_mode = CommitMode::Manual;
-    let storage: Arc<dyn Storage> = Arc::new(sim.clone());
-    let manager = LogManager::open(storage, config, Timestamp(1), &|_| LogConfig::default());
-    let manager = manager.expect("a damaged file does not prevent the start");
-    let partition = TopicPartition::new(TopicName::new("t").expect("the name is valid"), PartitionId(0));
-    let log = manager.get_or_create(&partition, Some(TopicId([1; 16])), LogConfig::default(), Timestamp(1));
-    (manager, log.expect("the log opens"))
-}
 
 fuzz_target!(|data: &[u8]| {
     let sim = SimStorage::new(1);
