@@ -94,7 +94,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A log directory of broker {{ $labels.node }} has failed"
-          description: A write or an fsync failed there. The broker writes nothing to the directory until its next start.
+          description: Writes or an fsync failed there. The broker stops, and other replicas lead.
           runbook: docs/runbooks/log-directory-failed.md
       - alert: ThalwegLogDirectoryNearlyFull
         expr: thalweg_log_directory_available_bytes / thalweg_log_directory_capacity_bytes < 0.15

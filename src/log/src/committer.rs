@@ -251,7 +251,10 @@ fn fill_frame<'a>(
 /// Writes the frame. Returns the logs that need their own sync because the write failed.
 fn write(volume: &Volume, journaled: Vec<JournaledLog<'_>>, frame: &mut Frame) -> Vec<Arc<Log>> {
     let begun = Instant::now();
-    match volume.journal.write(frame) {
+    let syncing = volume.watch.syncing();
+    let written = volume.journal.write(frame);
+    drop(syncing);
+    match written {
         Ok(()) => {
             volume.synced_in(begun.elapsed());
             journaled.into_iter().for_each(JournaledLog::stable);

@@ -88,13 +88,40 @@ impl StorageError {
 
     /// Whether the disk or its quota is full.
     pub fn is_full(&self) -> bool {
-        let source = match self {
-            StorageError::Io { source, .. } => source,
-            StorageError::StateFile(StateFileError { kind: StateFileErrorKind::Io(source), .. }) => source,
-            _ => return false,
-        };
-        source.kind() == io::ErrorKind::StorageFull
+        self.io_error().is_some_and(is_full)
     }
+
+    /// Whether a write failed because the disk or the folder is broken, gone or read-only. Errors that could
+    /// hit all replicas at once, such as a shortage or a file that is too large, do not count.
+    pub(crate) fn is_broken_disk(&self) -> bool {
+        use Errno as E;
+        let Some(source) = self.io_error() else { return false };
+        // ext4 and XFS report damage of their own structures in this way.
+        #[cfg(target_os = "linux")]
+        if Errno::from_io_error(source) == Some(E::UCLEAN) {
+            return true;
+        }
+        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
+            || matches!(
+                Errno::from_io_error(source),
+                Some(E::IO | E::ROFS | E::NODEV | E::NXIO | E::STALE | E::NOTCONN | E::NOTDIR | E::BADMSG)
+            )
+    }
+
+    fn io_error(&self) -> Option<&io::Error> {
+        match self {
+            StorageError::Io { source, .. }
+            | StorageError::StateFile(StateFileError { kind: StateFileErrorKind::Io(source), .. }) => {
+                Some(source)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether the disk or its quota is full.
+pub(crate) fn is_full(err: &io::Error) -> bool {
+    err.kind() == io::ErrorKind::StorageFull || Errno::from_io_error(err) == Some(Errno::DQUOT)
 }
 
 /// Why a batch was not appended. The log is as it was before.

@@ -11,6 +11,7 @@ mod committer;
 mod config;
 pub mod data_dir;
 mod disk_space;
+mod disk_watch;
 pub mod dump;
 mod error;
 mod first_batches;
@@ -42,6 +43,7 @@ pub use cleaner::{
 pub use committer::{Committer, FlushListener};
 pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_BYTES};
 pub use disk_space::DiskSpaceState;
+pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use log::{
     Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, ReadBound,

@@ -8,6 +8,7 @@ use crate::cleaner::Syncs;
 use crate::committer::{Callback, CommitQueue};
 use crate::data_dir;
 use crate::disk_space::DiskSpace;
+use crate::disk_watch::DiskWatch;
 use crate::error::StorageError;
 use crate::first_batches::FirstBatchFile;
 use crate::journal::{Journal, WriteError};
@@ -38,6 +39,7 @@ pub(crate) struct Volume {
     pub reclaimer: Reclaimer,
     pub journal: Journal,
     pub disk_space: DiskSpace,
+    pub watch: DiskWatch,
     pub first_batches: FirstBatchFile,
     pub file_room: Arc<FileRoom>,
     pub registry: Registry,
@@ -85,6 +87,7 @@ impl Volume {
             reclaimer,
             journal,
             disk_space,
+            watch: DiskWatch::default(),
             file_room: Arc::default(),
             failure,
             observer,

@@ -79,6 +79,38 @@ fn records_lost_by_the_last_in_sync_replica_are_restored_from_others() {
 }
 
 #[test]
+fn a_leader_whose_files_are_deleted_while_it_runs_stops_and_gets_them_back() {
+    let harms: [Damage; 2] = [
+        // A deletion could fail, because the broker may create files meanwhile.
+        |folder| fs::rename(folder.join(format!("{TOPIC}-0")), folder.with_extension("moved")).unwrap(),
+        |folder| fs::remove_file(segments(folder).last().unwrap()).unwrap(),
+    ];
+    let mut cluster = Cluster::start();
+    cluster.create_topic(TOPIC, 1, &["segment.bytes=1048576"]);
+    produce(&cluster, 0, RECORDS);
+    // First the producer finds the loss. Then the broker must find it without a write.
+    for (harm, end) in harms.into_iter().zip([2 * RECORDS, 0]) {
+        let leader = cluster.await_in_sync(TOPIC)[0].leader;
+        harm(&cluster.broker_dir(leader));
+        if end > 0 {
+            produce(&cluster, RECORDS, end);
+        }
+        assert!(!cluster.broker(leader).wait().success());
+        let log = cluster.broker(leader).stderr_tail();
+        assert!(log.contains("the data directory") && log.contains(&format!("{TOPIC}-0")), "{log}");
+
+        cluster.broker(leader).start();
+        cluster.await_in_sync(TOPIC);
+        cluster.cli(&["cluster", "health", "--timeout-ms", "60000"]).run().ok();
+        // Read from the repaired replica alone.
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        others.iter().for_each(|id| cluster.broker(*id).stop());
+        eventually("all is read", || (read(&cluster) == lines(0, 2 * RECORDS)).then_some(()));
+        others.iter().for_each(|id| drop(cluster.broker(*id).start()));
+    }
+}
+
+#[test]
 fn records_missing_on_a_restored_leader_are_kept_by_others() {
     let mut cluster = Cluster::start();
     cluster.cli(&["topic", "create", TOPIC, "--replication-factor", "3"]).run().ok();

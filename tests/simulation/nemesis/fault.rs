@@ -95,8 +95,8 @@ pub enum Fault {
         /// Free space in bytes.
         left: u64,
     },
-    /// The next sync of a broker's disk fails with EIO. The process is killed and started again later.
-    SyncFails {
+    /// The next sync of a broker's disk fails with EIO, or its next appends do. The process is killed and started again later.
+    DiskFails {
         /// The broker.
         node: String,
     },
@@ -251,7 +251,7 @@ impl Fault {
                 Some(Fault::Slow { a, b, at_most })
             }
             84..92 => Some(Fault::FullDisk { node: dice.pick(&brokers).clone(), left: dice.below(64 << 10) }),
-            92..96 if crashable && is_broker => Some(Fault::SyncFails { node: victim }),
+            92..96 if crashable && is_broker => Some(Fault::DiskFails { node: victim }),
             96..100 if coordinators.contains(&victim) => {
                 Some(Fault::Lagging { node: victim, at_most: dice.time(LAG.0, LAG.1) })
             }

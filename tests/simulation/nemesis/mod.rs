@@ -13,7 +13,7 @@ use links::Links;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_core::BrokerEpoch;
-use thalweg_log::storage::DiskCopy;
+use thalweg_log::storage::{DiskCopy, FaultError, OpKind};
 
 /// Time between two faults.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(18));
@@ -39,6 +39,8 @@ const GIVEN_UP: (Duration, Duration) = (Duration::from_secs(12), Duration::from_
 const COPY_AGE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(20));
 /// How much later the other brokers start.
 const OTHERS_LATER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
+/// A failing disk refuses up to this many writes to segments.
+const MAX_FAILED_WRITES: u64 = 100;
 /// Percentage of faults that ignore whether a majority remains.
 const RECKLESS_PERCENT: u64 = 20;
 
@@ -248,8 +250,14 @@ impl Nemesis {
                 cluster.disk(node).cut_after_ops(*after);
                 crash_by = Some(now + WRITE_PATIENCE);
             }
-            Fault::SyncFails { node } => {
-                cluster.disk(node).fail_next_sync();
+            Fault::DiskFails { node } => {
+                let disk = cluster.disk(node);
+                if self.dice.below(2) == 0 {
+                    disk.fail_next_sync();
+                } else {
+                    let writes = 1..=1 + self.dice.below(MAX_FAILED_WRITES);
+                    writes.for_each(|nth| disk.fail_nth_on(".log", &[OpKind::Write], nth, FaultError::Io));
+                }
                 crash_by = Some(until);
             }
             Fault::Split { side } => {
@@ -322,7 +330,7 @@ impl Nemesis {
         match fault {
             // A process that loses its disk closes its connections, so that it can register again soon.
             Fault::Kill { node }
-            | Fault::SyncFails { node }
+            | Fault::DiskFails { node }
             | Fault::LostVolume { node, .. }
             | Fault::Damaged { node, .. }
             | Fault::DamagedLast { node, .. } => cluster.crash(node),
@@ -356,7 +364,7 @@ impl Nemesis {
             Fault::Copied { .. } => {}
             Fault::WrongClock { node, .. } => cluster.set_clock(node, 0),
             Fault::Lossy { from, to, .. } => self.links.lose_no_packets(from, to, cluster.sim()),
-            Fault::SyncFails { node } => {
+            Fault::DiskFails { node } => {
                 cluster.disk(node).clear_faults();
                 cluster.start(node);
             }
@@ -390,7 +398,7 @@ fn takes_down(fault: &Fault) -> Vec<String> {
         Fault::Kill { node }
         | Fault::PowerCut { node }
         | Fault::PowerCutAtWrite { node, .. }
-        | Fault::SyncFails { node }
+        | Fault::DiskFails { node }
         | Fault::DamagedLast { node, .. } => vec![node.clone()],
         Fault::Blackout { nodes } => nodes.clone(),
         Fault::LostVolume { node, next }

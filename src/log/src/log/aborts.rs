@@ -156,6 +156,7 @@ impl Log {
             Ok(()) => self.undecided.aborts_written(from),
             Err(error) => {
                 tracing::warn!(partition = %self.topic_partition(), %error, "cannot store aborted transactions yet");
+                self.volume.watch.note(&error);
             }
         }
     }

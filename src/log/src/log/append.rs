@@ -5,10 +5,10 @@ use super::pieces::Pieces;
 use super::producers::{apply, index_entry, marker_in};
 use super::{Appender, Lifecycle, Log, LogMode};
 use crate::config::LogConfig;
-use crate::error::{AppendError, StorageError};
+use crate::error::{self, AppendError, StorageError};
 use crate::producer_state::{EndedTransaction, ProducerBatch, SequenceCheck};
 use crate::segment::{Scanned, Segment};
-use std::io::{ErrorKind, IoSlice};
+use std::io::IoSlice;
 use std::iter::Peekable;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -253,11 +253,16 @@ impl Log {
             if failure.torn {
                 self.set_lifecycle(Lifecycle::Failed);
                 tracing::error!(partition = %self.topic_partition(), "a failed append could not be cut away, log failed");
+                let (path, cause) = (segment.path(), &failure.error);
+                let reason = format!("cannot remove a failed append from {}: {cause}", path.display());
+                self.volume.watch.note_final(reason);
             }
-            match failure.error.kind() {
-                ErrorKind::StorageFull => self.disk_full_error(segment, failure.error),
-                _ => StorageError::io("append to", &segment.path(), failure.error),
+            if error::is_full(&failure.error) {
+                return self.disk_full_error(segment, failure.error);
             }
+            let err = StorageError::io("append to", &segment.path(), failure.error);
+            self.volume.watch.note(&err);
+            err
         })
     }
 
@@ -338,7 +343,12 @@ impl Log {
         if incoming.size > limit {
             return Err(AppendError::LargerThanSegment { size: incoming.size, limit });
         }
-        if self.must_roll(appender, config, incoming)? {
+        let must_roll = self.must_roll(appender, config, incoming).inspect_err(|err| {
+            if let AppendError::Storage(err) = err {
+                self.volume.watch.note(err);
+            }
+        });
+        if must_roll? {
             self.roll(appender, config).inspect_err(|err| {
                 if err.is_full() {
                     self.volume.disk_space.refused();

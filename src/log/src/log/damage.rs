@@ -16,6 +16,7 @@ use crate::producer_state::ProducerStates;
 use crate::segment::{BatchScan, CleanedSegment, IntactBatches, Segment};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::batch::{BatchIter, BatchRef, check_crc, empty_batch};
@@ -151,6 +152,20 @@ impl Log {
             // Retention removed the records, or the disk returned an error. The next round tries again.
             Err(_) => None,
         }
+    }
+
+    /// The path of the active segment, if no file is there. `None` also while the log's files are being
+    /// changed.
+    pub(crate) fn missing_active_segment(&self) -> Result<Option<PathBuf>, StorageError> {
+        let Ok(_maintenance) = self.maintenance.try_lock() else { return Ok(None) };
+        let segments = self.segments();
+        let Some(active) = segments.last().filter(|_| self.lifecycle() == Lifecycle::Open) else {
+            return Ok(None);
+        };
+        let path = active.path();
+        let exists =
+            self.location.storage.exists(&path).map_err(|err| StorageError::io("find", &path, err))?;
+        Ok((!exists).then_some(path))
     }
 
     /// Starts to replace the first damaged segment. `None` if no segment is damaged, or if another change of

@@ -192,7 +192,8 @@ impl Log {
         if self.has_unwritten_epochs() {
             let mut appender = self.appender();
             if self.check_writable().is_ok() {
-                appender.epochs.persist()?;
+                let persisted = appender.epochs.persist().map_err(StorageError::from);
+                persisted.inspect_err(|err| self.volume.watch.note(err))?;
                 self.update_unwritten_epochs(&appender);
             }
         }

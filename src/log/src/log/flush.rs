@@ -148,7 +148,7 @@ impl Log {
         let sync = |segment: &Segment| {
             // This measures real time, also in a simulation. Cleaners derive their pauses from it, but do not
             // pause if a step takes no time.
-            let begun = Instant::now();
+            let (begun, _syncing) = (Instant::now(), self.volume.watch.syncing());
             segment.sync().inspect(|()| self.volume.synced_in(begun.elapsed()))
         };
         let synced = (|| {

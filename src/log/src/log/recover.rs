@@ -1,5 +1,5 @@
-//! Recovery after a crash: checks every batch from the recovery point on. The log then ends after the last
-//! undamaged batch.
+//! Recovery after a crash: checks every batch from the recovery point on. The newest segment then ends
+//! before its first damaged batch. `cut.rs` keeps stable records that follow it.
 
 use super::{CutFile, RecoveryReport, cut};
 use crate::config::LogConfig;
@@ -7,7 +7,7 @@ use crate::error::{OpenError, StorageError};
 use crate::journal::JournaledRecords;
 use crate::leader_epoch::EpochStart;
 use crate::segment::{BatchScan, IntactBatches, Location, ScanError, Scanned, Segment};
-use std::io::{ErrorKind, IoSlice};
+use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
 use thalweg_core::Offset;
@@ -366,7 +366,7 @@ fn write_again(segment: &Segment, scan: &Scan, was_journaled: bool) -> Result<()
             // On some file systems even overwriting needs new space. A full disk must not prevent the log
             // from opening. But if only the journal has the records, the error counts, because the journal is
             // emptied next.
-            Err(err) if err.kind() == ErrorKind::StorageFull && !was_journaled => break,
+            Err(err) if crate::error::is_full(&err) && !was_journaled => break,
             written => written.map_err(io)?,
         }
         at += part.len() as u64;

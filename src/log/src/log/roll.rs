@@ -72,6 +72,10 @@ impl Log {
     /// Closes the active segment and starts a new one at the log's end. After an error the old segment stays
     /// active, and a later call tries again.
     pub(super) fn roll(&self, appender: &mut Appender, config: &LogConfig) -> Result<(), StorageError> {
+        self.replace_active(appender, config).inspect_err(|err| self.volume.watch.note(err))
+    }
+
+    fn replace_active(&self, appender: &mut Appender, config: &LogConfig) -> Result<(), StorageError> {
         let old = Arc::clone(&appender.active);
         let base = self.log_end_offset();
         old.seal()?;
@@ -106,6 +110,7 @@ impl Log {
         let dir = &self.location.dir;
         let new = Segment::create(self.location.clone(), base, config)
             .map_err(|err| StorageError::io("create a segment in", dir, err))?;
+        let _syncing = self.volume.watch.syncing();
         if let Err(err) = self.location.storage.sync_dir(dir) {
             // The empty segment is inside the range of the previous one. The next start would delete it, so
             // errors are ignored.

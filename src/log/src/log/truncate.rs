@@ -134,6 +134,12 @@ impl Log {
             }
             changed
         });
+        // A lost segment is repaired without a restart.
+        if let Err(ReadError::Storage(err)) = &result
+            && !err.is_lost_file()
+        {
+            self.volume.watch.note(err);
+        }
         self.update_unwritten_epochs(&appender);
         self.generation.fetch_add(1, Ordering::AcqRel);
         drop(appender);

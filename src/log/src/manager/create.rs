@@ -108,7 +108,10 @@ impl LogManager {
             match answer {
                 Ok(created) => drop(self.map_mut().insert(log.partition.clone(), Arc::clone(created))),
                 // Ignore errors: the next call or start uses what is left, or sets it aside.
-                Err(_) => {
+                Err(err) => {
+                    if let OpenError::Storage(err) = err {
+                        dir.volume.watch.note(err);
+                    }
                     dir.volume.forget(&log.partition);
                     let _ = self.storage.remove_dir_all(&dir.path().join(log.partition.to_string()));
                 }

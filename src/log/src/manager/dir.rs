@@ -12,6 +12,7 @@ use crate::storage::{BatchedStorage, DirLock, Storage};
 use crate::uuid_text::DirectoryId;
 use crate::volume::Volume;
 use std::path::Path;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_core::{BrokerEpoch, Offset};
@@ -31,6 +32,8 @@ pub(super) struct DataDir {
     /// store it.
     pub registration: Option<BrokerEpoch>,
     pub is_foreign: IsForeign,
+    /// Where the next search for deleted segments begins.
+    pub checked_logs: AtomicUsize,
     opened: OnceLock<Opened>,
     _lock: Box<dyn DirLock>,
 }
@@ -81,7 +84,18 @@ impl DataDir {
         volume.set_damaged(data_dir::is_damaged(&**storage, path)?);
         let (id, opened) = (properties.directory_id, OnceLock::new());
         let is_foreign = Arc::clone(&config.is_foreign);
-        Ok(DataDir { volume, id, clean, clean_epoch, registration, is_foreign, opened, _lock: lock })
+        let checked_logs = AtomicUsize::new(0);
+        Ok(DataDir {
+            volume,
+            id,
+            clean,
+            clean_epoch,
+            registration,
+            is_foreign,
+            checked_logs,
+            opened,
+            _lock: lock,
+        })
     }
 
     /// Stores the damage that was found when the logs were opened. Call this before the recovery points are

@@ -135,6 +135,10 @@ impl LogManager {
             ];
             for err in written.into_iter().filter_map(Result::err) {
                 tracing::warn!(dir = %dir.path().display(), error = %err, "cannot write a checkpoint");
+                volume.watch.note(&err.into());
+            }
+            if high_watermark {
+                dir.check_active_segments();
             }
         }
         self.retry_deletes();

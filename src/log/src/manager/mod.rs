@@ -6,6 +6,7 @@ mod create;
 mod delete;
 mod dir;
 mod disk_space;
+mod failed_disks;
 mod housekeeping;
 mod open;
 mod set_aside_logs;

@@ -147,7 +147,7 @@ impl LogManager {
                 (dir, false)
             }
         };
-        dir.volume.forget_on_disk(&[partition])?;
+        dir.volume.forget_on_disk(&[partition]).inspect_err(|err| dir.volume.watch.note(err))?;
         let path = dir.path().join(partition.to_string());
         let log = create(&self.storage, dir, &self.memory, partition, &path, topic_id, config, adopted, now);
         let log = match log {
@@ -158,6 +158,9 @@ impl LogManager {
                 log
             }
             Err(err) => {
+                if let OpenError::Storage(err) = &err {
+                    dir.volume.watch.note(err);
+                }
                 // Ignore errors: the next call or start uses what is left, or sets it aside.
                 if !adopted {
                     let _ = self.storage.remove_dir_all(&path);

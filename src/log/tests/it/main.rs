@@ -14,6 +14,7 @@ mod crash;
 mod cut;
 mod damage;
 mod disk_full;
+mod failed_disk;
 mod foreign;
 mod gated;
 mod harness;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_log::LogManager;
+use thalweg_log::{DISK_CHECK_INTERVAL, LogManager};
 use thalweg_runtime::Shutdown;
 use tokio::sync::Notify;
 
@@ -26,12 +26,14 @@ pub async fn watch_for_failures(logs: Arc<LogManager>, shutdown: Shutdown) -> Re
     let failed = Arc::new(Notify::new());
     let notify = Arc::clone(&failed);
     logs.on_dir_failure(Arc::new(move || notify.notify_one()));
-    tokio::select! {
-        () = failed.notified() => match logs.failed_dir() {
-            Some((dir, reason)) => Err(DiskFailure { dir, reason }),
-            // The callback runs only after a failure. The supervisor handles a critical task that ends.
-            None => Ok(()),
-        },
-        () = shutdown.triggered() => Ok(()),
+    loop {
+        tokio::select! {
+            () = failed.notified() => {}
+            () = tokio::time::sleep(DISK_CHECK_INTERVAL) => logs.check_disks(),
+            () = shutdown.triggered() => return Ok(()),
+        }
+        if let Some((dir, reason)) = logs.failed_dir() {
+            return Err(DiskFailure { dir, reason });
+        }
     }
 }
