@@ -1,7 +1,7 @@
-//! Slows down consumers that read old data, and the creation of topics, while producers have to wait for a processor.
+//! Slows down consumers that read old data, and calls that create or delete topics, while producers wait for a processor.
 //!
 //! ```text
-//!   produce request ─► wrote()              producers are there
+//!   produce request ─► wrote()              notes that producers are active
 //!   read of old data ─► reserve(bytes)      how long to pause before the next read
 //!   new topics ─► reserve_topics(count)     how long to pause before the answer
 //!   monitor ─► sleeps for half a millisecond, again and again, and sees how late it wakes

@@ -14,8 +14,8 @@
 //! The journal has two halves. When one half is full or a minute old, new frames go to the other one. The
 //! logs in the first half are then synced by themselves.
 //!
-//! For each log, the journal has all records between the end of what is stable in the segments and the end of
-//! what was reported as stable. Before a log is truncated, or a new log gets the name of an old one, the
+//! The journal holds every record that was reported as stable and is not yet synced in its segment.
+//! Before a log is truncated, or a new log gets the name of an old one, the
 //! journal must forget the old records.
 
 mod frame;

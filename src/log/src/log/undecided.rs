@@ -6,9 +6,9 @@
 //! ```
 //! After a restart or a truncation, a transaction that was committed before the newest producer snapshot
 //! counts as decided, whether or not its marker is below the high watermark. This is safe: a coordinator
-//! never changes the result of a transaction after it has sent the first marker. Aborted transactions are in
-//! an index, so they are known. They must wait, because an operator can abort one without the coordinator,
-//! and this marker may be lost.
+//! never changes the result of a transaction after it has sent the first marker. An aborted transaction stays
+//! undecided until the high watermark passes its marker, because an operator can abort one without the
+//! coordinator, and that marker may be lost. The index of aborted transactions identifies them.
 
 use crate::producer_state::EndedTransaction;
 use std::collections::BTreeMap;

@@ -10,9 +10,8 @@
 //! segment that begins in its range. It ends where the old segments ended, because compaction keeps the last
 //! batch of a group, if necessary without records.
 //!
-//! The other indexes can be built again from the batches. The index of aborted transactions cannot, because
-//! the transactions may begin in other segments. So each of its names is stable before the batches get that
-//! name.
+//! The offset and time indexes can be rebuilt from this segment alone. The index of aborted transactions also
+//! needs earlier segments. So each rename of that index is synced before the `.log` file is renamed.
 //!
 //! The file is written with direct I/O if the file system supports it. Otherwise hundreds of megabytes would
 //! wait in the page cache, and the next sync of an append would wait for them (ADR 22).

@@ -1,5 +1,5 @@
-//! When a segment was last written. Retention uses this time for the segment's age. It does not use the
-//! records' timestamps, because producers can choose any value.
+//! When a segment was last written. Retention uses this time for the segment's age. Producers can choose any
+//! timestamp, so a record's timestamp can only keep a segment longer (`is_expired` in `log/retention.rs`).
 //!
 //! A running process knows the time from its appends. After a restart the modification time of the `.log`
 //! file is used. If records were copied from another replica or the file was rewritten, that time is wrong

@@ -1,5 +1,5 @@
-//! The last step for a log whose end no other replica's log has. A recovery ends a log at a damaged batch, and keeps the
-//! records after it in a file. They are appended again from the files of all replicas.
+//! Restores records from `.cut` files if no replica has them in its log. Crash recovery truncates a log at a damaged
+//! batch and saves the later records in such a file. This module appends them again from the files of all replicas.
 
 use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;

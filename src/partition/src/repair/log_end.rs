@@ -1,8 +1,8 @@
 //! Completes a log that lacks its end, before this broker leads from it. The end is copied from the replica
 //! that has the most records.
 //!
-//! Meanwhile the partition has no leader, and followers must try again later. Otherwise they would truncate
-//! their logs to what is left here.
+//! Meanwhile this broker is the elected leader but serves no requests, and followers must try again later.
+//! Otherwise they would truncate their logs to what is left here.
 
 use super::cut_records;
 use super::other_replicas::{self, CHUNK_BYTES};

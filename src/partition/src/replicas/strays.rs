@@ -1,4 +1,4 @@
-//! Decides about logs that the metadata does not place on this broker.
+//! Decides whether a log that the metadata does not place on this broker is deleted or set aside.
 
 use thalweg_core::metadata::{Continuity, MetadataImage};
 use thalweg_core::{BrokerId, TopicId, TopicPartition};

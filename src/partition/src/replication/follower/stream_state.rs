@@ -445,7 +445,7 @@ impl StreamState {
         if behind > 0 && before.is_some_and(|before| behind >= before) {
             tracing::warn!(
                 bytes = behind,
-                "replicas do not catch up: producers write faster than replication.throttled.rate; raise it"
+                "replicas do not catch up: producers write faster than --replication-throttled-rate; raise it"
             );
         }
         self.last_check = Some((now, count, behind));

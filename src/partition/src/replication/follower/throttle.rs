@@ -1,5 +1,5 @@
 //! Limits the credit that the catch-up streams of a broker give: a token bucket that fills at
-//! `replication.throttled.rate`.
+//! `--replication-throttled-rate`.
 
 use crate::replicas::CatchUpCounts;
 use std::sync::{Arc, Mutex, PoisonError};
