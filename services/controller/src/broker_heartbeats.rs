@@ -91,7 +91,18 @@ impl BrokerHeartbeats {
         BrokerHeartbeatResponse {
             fenced: image.broker(id).is_none_or(|known| known.fenced),
             may_shutdown: request.want_shutdown && !self.leads(id),
+            // Set when the answer is sent. Answers are compared without the time.
+            controller_time_ms: None,
         }
+    }
+
+    /// Handles a heartbeat that is not part of a session.
+    pub async fn take_single(
+        &self,
+        request: BrokerHeartbeatRequest,
+    ) -> Result<BrokerHeartbeatResponse, ApiError> {
+        let answer = self.take(request).await?;
+        Ok(BrokerHeartbeatResponse { controller_time_ms: Some(SystemClock.now_millis()), ..answer })
     }
 
     /// Whether the broker leads a partition that another active member of the ISR could lead. Other

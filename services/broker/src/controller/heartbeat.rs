@@ -202,7 +202,7 @@ impl Heartbeats {
 
     async fn send_single(&mut self) -> Result<(), ApiError> {
         let within = SINGLE_TIMEOUT.min(self.link.intervals().heartbeat_answer);
-        let heartbeat = self.heartbeat();
+        let (heartbeat, sent) = (self.heartbeat(), Instant::now());
         let answer = self
             .link
             .controllers()
@@ -212,8 +212,7 @@ impl Heartbeats {
                 async move { Ok(client.broker_heartbeat(request).await?.into_inner()) }
             })
             .await?;
-        // The answer to a single heartbeat contains no time.
-        self.clock.heard(None, Instant::now());
+        self.clock.heard(answer.controller_time_ms, sent);
         self.handle_answer(answer);
         Ok(())
     }

@@ -192,14 +192,14 @@ impl FakeController {
                 self.answer(Command::BeginControlledShutdown(broker))?;
             }
             let may_shutdown = !self.refuses_stops.load(Ordering::Relaxed);
-            return Ok(internal::BrokerHeartbeatResponse { fenced: false, may_shutdown });
+            return Ok(internal::BrokerHeartbeatResponse { may_shutdown, ..Default::default() });
         }
         let returns = !self.keeps_fenced.load(Ordering::Relaxed);
         if returns && known.fenced && request.metadata_version >= known.epoch.get() as u64 {
             self.answer(Command::UnfenceBroker(broker))?;
         }
         let fenced = self.image().broker(broker.id).unwrap().fenced;
-        Ok(internal::BrokerHeartbeatResponse { fenced, may_shutdown: false })
+        Ok(internal::BrokerHeartbeatResponse { fenced, ..Default::default() })
     }
 }
 

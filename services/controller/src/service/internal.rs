@@ -237,7 +237,9 @@ impl ControllerService for Internal {
         &self,
         request: Request<wire::BrokerHeartbeatRequest>,
     ) -> Result<Response<wire::BrokerHeartbeatResponse>, Status> {
-        routed!(self.router, request, ControllerServiceClient::broker_heartbeat, |r| self.heartbeats.take(r))
+        routed!(self.router, request, ControllerServiceClient::broker_heartbeat, |r| self
+            .heartbeats
+            .take_single(r))
     }
 
     type BrokerSessionStream = BoxStream<'static, Result<wire::BrokerSessionResponse, Status>>;

@@ -69,7 +69,8 @@ impl Running {
             want_shutdown: false,
             feature_levels: Some(wire::FeatureLevels::SUPPORTED),
         };
-        assert!(!self.internal.broker_heartbeat(heartbeat).await.unwrap().into_inner().fenced);
+        let answer = self.internal.broker_heartbeat(heartbeat).await.unwrap().into_inner();
+        assert!(!answer.fenced && answer.controller_time_ms.is_some(), "{answer:?}");
         registered.broker_epoch
     }
 

@@ -117,13 +117,15 @@ impl ClusterClock {
     pub fn heard(&self, controller_time_ms: Option<i64>, asked: Instant) {
         let way = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
         let within_ms = way / 2 + 1;
-        let difference = controller_time_ms.map(|theirs| ClockDifference {
-            ahead_ms: self.now().as_millis().saturating_sub(theirs.saturating_add(way / 2)),
-            within_ms,
-        });
-        let is_first = self.difference().is_none();
-        if is_first && let Some(difference) = difference.filter(|found| found.ahead_ms > found.within_ms) {
-            self.steady_start.fetch_sub(difference.ahead_ms, Ordering::Relaxed);
+        let theirs = controller_time_ms.map(|theirs| Timestamp(theirs.saturating_add(way / 2)));
+        let difference =
+            theirs.map(|theirs| ClockDifference { ahead_ms: self.now().millis_since(theirs), within_ms });
+        if let Some(theirs) = theirs.filter(|_| self.difference().is_none()) {
+            // The machine's clock may have been set since the start, so its difference says nothing about the steady time.
+            let ahead_ms = self.steady().millis_since(theirs);
+            if ahead_ms > within_ms {
+                self.steady_start.fetch_sub(ahead_ms, Ordering::Relaxed);
+            }
         }
         self.heard.send_modify(|heard| {
             heard.answered = true;
@@ -131,12 +133,17 @@ impl ClusterClock {
         });
     }
 
-    /// Waits until the clocks are compared, or the controller has answered without its time. Deletion by age
-    /// waits for this. Returns at the latest `most` after the start.
+    /// Waits until the clocks are compared, or a controller of an older version has answered without its time.
+    /// Deletion by age waits for this, however long it takes.
+    pub async fn first_comparison(&self) {
+        // This cannot fail, because the clock itself holds the sender.
+        let _ = self.heard.subscribe().wait_for(|heard| heard.answered).await;
+    }
+
+    /// Like [`first_comparison`](Self::first_comparison), but returns at the latest `most` after the start.
     pub async fn compared(&self, most: Duration) {
-        let mut heard = self.heard.subscribe();
         let most = most.saturating_sub(self.started.elapsed());
-        let _ = tokio::time::timeout(most, heard.wait_for(|heard| heard.answered)).await;
+        let _ = tokio::time::timeout(most, self.first_comparison()).await;
     }
 
     /// Waits for the next comparison of the clocks.
@@ -199,6 +206,16 @@ mod tests {
         assert_eq!(behind.steady(), Timestamp(76 * HOUR));
         assert_eq!(behind.latest().wall, Timestamp(100 * HOUR));
         assert_eq!(behind.difference().unwrap().at_least_ms(), 24 * HOUR - 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_is_set_before_the_first_comparison_does_not_decide_the_steady_time() {
+        for (at_start, then) in [(900, 100), (100, 900), (900, 50)] {
+            let (machine, clock) = clock(at_start * HOUR);
+            *machine.0.lock().unwrap() = then * HOUR;
+            clock.heard(Some(100 * HOUR), Instant::now());
+            assert_eq!(clock.steady(), Timestamp(100 * HOUR), "{at_start}, then {then}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

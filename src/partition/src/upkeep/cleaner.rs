@@ -1,6 +1,6 @@
 //! Compacts logs as long as the broker runs.
 
-use super::{CLOCK_COMPARISON_TIMEOUT, CleanerCounts};
+use super::CleanerCounts;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::ClusterClock;
@@ -105,7 +105,7 @@ impl Cleaner {
     pub async fn run(self) -> Result<(), JoinError> {
         let mut pace = Pace::default();
         tokio::select! {
-            () = self.clock.compared(CLOCK_COMPARISON_TIMEOUT) => {}
+            () = self.clock.first_comparison() => {}
             () = self.shutdown.triggered() => return Ok(()),
         }
         loop {

@@ -8,7 +8,6 @@
 //!   space again ──► paused replicas follow again, from their log end
 //! ```
 
-use super::CLOCK_COMPARISON_TIMEOUT;
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::HandOverReason;
@@ -105,7 +104,7 @@ async fn handle_full_disk(engine: &Arc<Engine>, dir: &Path) -> Result<(), JoinEr
         }
     }
     tokio::select! {
-        () = engine.clock.compared(CLOCK_COMPARISON_TIMEOUT) => {}
+        () = engine.clock.first_comparison() => {}
         () = engine.shutdown.triggered() => return Ok(()),
     }
     let (logs, dir, now) = (Arc::clone(engine.replicas.logs()), dir.to_owned(), engine.clock.latest());

@@ -1,6 +1,5 @@
 //! Calls the log manager's periodic work: retention, checkpoints, and flushes that are due.
 
-use super::CLOCK_COMPARISON_TIMEOUT;
 use crate::replicas::ReplicaManager;
 use std::pin::pin;
 use std::sync::Arc;
@@ -42,7 +41,7 @@ pub async fn housekeeping(
     shutdown: Shutdown,
 ) -> Result<(), JoinError> {
     tokio::select! {
-        () = clock.compared(CLOCK_COMPARISON_TIMEOUT) => {}
+        () = clock.first_comparison() => {}
         () = shutdown.triggered() => return Ok(()),
     }
     loop {

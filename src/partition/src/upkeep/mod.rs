@@ -16,9 +16,3 @@ pub use committers::run_committers;
 pub use failed_disks::{DiskFailure, watch_for_failures};
 pub use housekeeping::{flush_due, housekeeping};
 pub use metadata_changes::{OwnRegistration, apply_metadata};
-
-use std::time::Duration;
-
-/// After a start, nothing is deleted because of its age until the broker's clock was compared with the
-/// leading controller's. This is the longest wait for the comparison.
-pub const CLOCK_COMPARISON_TIMEOUT: Duration = Duration::from_secs(30);
