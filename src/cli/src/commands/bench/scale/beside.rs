@@ -23,6 +23,12 @@ const PARTITION: PartitionId = PartitionId(0);
 const COMPACTS_WITHIN: Duration = Duration::from_secs(300);
 /// The longest turn of one side of a comparison, in seconds.
 const TURN_SECONDS: f64 = 1.0;
+/// The longest wait for the end of a case's work, which the brokers continue in the background.
+const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+/// The brokers count as idle again if the p99 of this many turns in a row is near the earlier one.
+const SETTLED_TURNS: u32 = 3;
+/// A p99 is near another one up to this factor.
+const SETTLED_FACTOR: f64 = 1.2;
 /// Time between two looks at the compacted topic.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
@@ -77,7 +83,8 @@ pub(super) async fn measure(client: &Client, args: &ScaleBench, prefix: &str) ->
         let mut topics = Vec::new();
         let (reader, read) = probe.beside_reader(&mut topics).await?;
         let deletion = probe.beside_deletion(&mut topics).await?;
-        let compaction = probe.beside_compaction(&mut topics).await?;
+        let compaction = probe.beside_compaction(&mut topics, deletion.alone).await?;
+        probe.settle(deletion.alone).await?;
         beside_data = Some(BesideData { reader, read, deletion, compaction });
         for topic in topics.into_iter().filter(|_| !args.keep) {
             topic.close().await?;
@@ -101,6 +108,19 @@ impl Probe<'_> {
             in_flight: 1,
         };
         latency::acknowledgements(self.client, &load, &self.topic.name).await
+    }
+
+    /// Waits until the p99 is near `idle` again. Otherwise the rest of one case's work would raise the next baseline.
+    async fn settle(&self, idle: f64) -> Result<(), CliError> {
+        let (begun, seconds) = (Instant::now(), self.turns().1);
+        // A short benchmark waits for a short time.
+        let limit = SETTLES_WITHIN.min(Duration::from_secs_f64(self.args.seconds).saturating_mul(8));
+        let mut settled = 0;
+        while settled < SETTLED_TURNS && begun.elapsed() < limit {
+            let is_near = p99(self.samples(seconds).await?) <= idle * SETTLED_FACTOR;
+            settled = if is_near { settled + 1 } else { 0 };
+        }
+        Ok(())
     }
 
     /// The number of turns of each side, and the seconds of one. The sides take turns where the other work can be
@@ -179,12 +199,13 @@ impl Probe<'_> {
         Ok(P99 { alone, beside: beside? })
     }
 
-    /// Begins when the first of many segments is compacted.
-    async fn beside_compaction(&self, topics: &mut Vec<BenchTopic>) -> Result<P99, CliError> {
+    /// Begins when the first of many segments is compacted. `idle` is the p99 before the previous case.
+    async fn beside_compaction(&self, topics: &mut Vec<BenchTopic>, idle: f64) -> Result<P99, CliError> {
         let bytes = self.args.data / 2;
         let segments = format!("segment.bytes={}", (bytes / 32).clamp(1 << 20, 1 << 30));
         // At least one segment must be closed.
         let (topic, _) = self.filled(&[&segments], bytes.max(2 << 20)).await?;
+        self.settle(idle).await?;
         let alone = self.p99().await?;
         let compact = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned())]);
         self.client
