@@ -6,7 +6,7 @@
 //! kernel frees the rest.
 //!
 //! Many small segments delay appends too, because each deletion needs a sync. A log can therefore leave the deletion of
-//! its old segments to this thread, which pauses after each one.
+//! its old segments to this thread, which pauses after each one, and frees small segments in pieces too.
 
 use crate::segment::Segment;
 use crate::storage::{LogFile, Storage};
@@ -17,7 +17,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Files up to this size are freed at once.
+/// Files up to this size are freed at once, unless this thread has deleted them.
 const SMALL_BYTES: u64 = 4 << 20;
 /// Bytes that are freed at a time. A device was measured to need almost a millisecond for the discard of 1
 /// MiB.
@@ -63,6 +63,8 @@ struct Shared {
 struct Queue {
     files: VecDeque<Removed>,
     deletions: VecDeque<Deletion>,
+    /// The small segment that the current step of a deletion has removed.
+    small: Option<Removed>,
     is_started: bool,
 }
 
@@ -110,6 +112,11 @@ pub(crate) fn is_large(file: &dyn LogFile) -> bool {
     file.len().is_ok_and(|len| len > SMALL_BYTES)
 }
 
+/// Sleeps `factor` times as long as the step took that began at `begun`.
+fn pause(begun: Instant, factor: u32) {
+    std::thread::sleep((begun.elapsed() * factor).min(MAX_PAUSE));
+}
+
 impl fmt::Debug for Reclaimer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reclaimer").field("files", &self.shared.lock().files.len()).finish_non_exhaustive()
@@ -138,6 +145,20 @@ impl Reclaimer {
     /// Takes a deleted segment and its open file.
     pub fn take_segment(&self, segment: Arc<Segment>, file: Arc<dyn LogFile>) {
         self.take(Removed { segment: Some(segment), file });
+    }
+
+    /// Like [`Reclaimer::take_segment`], for a call from a [`DeleteNext`]. A small segment is freed in pieces too,
+    /// before the next one is deleted.
+    pub fn take_deleted_segment(&self, segment: Arc<Segment>, file: Arc<dyn LogFile>) {
+        self.take_deleted(Removed { segment: Some(segment), file });
+    }
+
+    fn take_deleted(&self, removed: Removed) {
+        if is_large(&*removed.file) {
+            self.take(removed);
+        } else {
+            self.shared.lock().small = Some(removed);
+        }
     }
 
     /// Takes the open file of a deleted segment that nobody reads.
@@ -231,8 +252,18 @@ impl Shared {
         if (deletion.delete_next)() {
             self.lock().deletions.push_front(deletion);
         }
-        if !is_overdue && !self.is_space_short() {
-            std::thread::sleep((begun.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+        let small = self.lock().small.take();
+        if is_overdue || self.is_space_short() {
+            return;
+        }
+        pause(begun, PAUSE_FACTOR);
+        if let Some(mut small) = small {
+            if small.is_unused() {
+                self.free(&*small.file);
+            }
+            let begun = Instant::now();
+            drop(small);
+            pause(begun, PAUSE_FACTOR);
         }
     }
 
@@ -275,7 +306,7 @@ impl Shared {
                 tracing::debug!(error = %err, "a removed file is freed at once");
                 return;
             }
-            std::thread::sleep((begun.elapsed() * pause_factor).min(MAX_PAUSE));
+            pause(begun, pause_factor);
         }
     }
 }
@@ -318,6 +349,24 @@ mod tests {
         let alive = Arc::downgrade(&read);
         drop(read);
         wait_for(|| alive.strong_count() == 0);
+    }
+
+    #[test]
+    fn a_small_file_of_a_deletion_shrinks_unless_it_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let reclaimer = Reclaimer::new(Arc::new(OsStorage::new()), dir.path().to_owned());
+        reclaimer.shared.lock().is_started = true;
+        for (is_read, left) in [(false, PIECE_BYTES), (true, SMALL_BYTES)] {
+            let path = dir.path().join("small");
+            let file = OsStorage::new().open(&path, OpenMode::Create).unwrap();
+            file.set_len(SMALL_BYTES).unwrap();
+            let observer = std::fs::File::open(&path).unwrap();
+            OsStorage::new().remove_file(&path).unwrap();
+            let _reader = is_read.then(|| Arc::clone(&file));
+            reclaimer.take_deleted(Removed { segment: None, file });
+            reclaimer.shared.delete_one(Deletion { delete_next: Box::new(|| false), since: Instant::now() });
+            assert_eq!(observer.metadata().unwrap().len(), left);
+        }
     }
 
     #[test]

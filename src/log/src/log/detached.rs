@@ -7,7 +7,9 @@ use super::flush::SyncPosition;
 use super::{Appender, Lifecycle, Log};
 use crate::error::StorageError;
 use crate::producer_state::ProducerStates;
+use crate::reclaim::Reclaimer;
 use crate::segment::Segment;
+use crate::storage::LogFile;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -81,7 +83,7 @@ impl Log {
     /// Deletes the files of segments that were taken out of the log, oldest first, so that a crash leaves no
     /// gap. The caller holds the maintenance lock. After an error the next call deletes the rest.
     pub(super) fn delete_detached_files(&self) -> Result<(), StorageError> {
-        while self.delete_oldest_detached()? {}
+        while self.delete_oldest_detached(Reclaimer::take_segment)? {}
         Ok(())
     }
 
@@ -98,15 +100,18 @@ impl Log {
             // Errors are reported in the last step, which deletes the snapshots that are left.
             let _ = ProducerStates::delete_snapshot(&*self.location.storage, &self.location.dir, base);
         }
-        self.delete_oldest_detached().unwrap_or_else(|err| {
+        self.delete_oldest_detached(Reclaimer::take_deleted_segment).unwrap_or_else(|err| {
             tracing::warn!(partition = %self.topic_partition(), error = %err, "cannot delete a segment yet");
             false
         })
     }
 
     /// Deletes the files of the oldest segment that was taken out of the log. Returns whether more are left. The
-    /// caller holds the maintenance lock.
-    fn delete_oldest_detached(&self) -> Result<bool, StorageError> {
+    /// caller holds the maintenance lock. `reclaim` gives the open file to the reclaimer.
+    fn delete_oldest_detached(
+        &self,
+        reclaim: fn(&Reclaimer, Arc<Segment>, Arc<dyn LogFile>),
+    ) -> Result<bool, StorageError> {
         let Some(segment) = self.detached().front().cloned() else { return Ok(false) };
         // Keep the file open, so that its space is not freed at once. But not if readers hold the
         // segment, because they may hold it for long.
@@ -118,7 +123,7 @@ impl Log {
             "segment removed"
         );
         if let Some(Ok(file)) = file {
-            self.volume.reclaimer.take_segment(segment, file);
+            reclaim(&self.volume.reclaimer, segment, file);
         }
         if !self.detached().is_empty() {
             return Ok(true);
