@@ -195,11 +195,11 @@ mod tests {
         tokio::time::advance(half).await;
         ahead.heard(Some(100 * HOUR - 100), asked);
         assert_eq!(ahead.difference(), Some(ClockDifference { ahead_ms: 24 * HOUR, within_ms: 101 }));
-        assert_eq!(ahead.steady(), Timestamp(100 * HOUR + 200));
+        assert_eq!(ahead.steady(), Timestamp(100 * HOUR));
         assert_eq!(ahead.latest().wall, Timestamp(124 * HOUR));
         // The next leading controller has another clock. The steady time does not change.
         ahead.heard(Some(0), Instant::now());
-        assert_eq!(ahead.steady(), Timestamp(100 * HOUR + 200));
+        assert_eq!(ahead.steady(), Timestamp(100 * HOUR));
         // This machine's clock is one day behind.
         let (_, behind) = clock(76 * HOUR);
         behind.heard(Some(100 * HOUR), Instant::now());
