@@ -112,9 +112,10 @@ pub enum CommitError {
 }
 
 fn describe(failures: &[(TopicPartition, ApiError)]) -> String {
-    match failures.first() {
-        Some((at, error)) => format!("{} partitions were not committed; {at}: {error}", failures.len()),
-        None => "no partition was committed".to_owned(),
+    match failures {
+        [] => "no partition was committed".to_owned(),
+        [(at, error)] => format!("1 partition was not committed; {at}: {error}"),
+        [(at, error), ..] => format!("{} partitions were not committed; {at}: {error}", failures.len()),
     }
 }
 

@@ -66,7 +66,8 @@ pub trait RebalanceListener: Send + Sync + 'static {
 
     /// The consumer must give back these partitions. It returns no more records of them. With automatic
     /// commits, all returned records are committed already. Offsets given to [`Rebalance::commit`] are
-    /// committed before another member gets the partitions.
+    /// committed before another member gets the partitions. When this method returns, the partitions are no
+    /// longer in [`assignment`](super::Consumer::assignment).
     fn on_revoked(&self, rebalance: &mut Rebalance<'_>) {
         let _ = rebalance;
     }

@@ -52,7 +52,7 @@ impl Consumer {
             let group = self.identity.group_text();
             tracing::warn!(group, %error, "the last commit of dropped partitions failed");
         }
-        gone.iter().for_each(|at| self.drop_partition(at));
+        self.drop_without_revocation(&gone);
         let new = wanted.into_iter().filter(|(at, _)| !self.owned.contains_key(at));
         let new: Vec<(TopicPartition, TopicId)> = new.collect();
         for (at, topic_id) in &new {

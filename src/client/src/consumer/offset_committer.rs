@@ -71,6 +71,9 @@ impl OffsetCommitter {
 
     /// Commits a record and all records before it in its partition, and waits until the group has stored the
     /// offset.
+    ///
+    /// Do not commit a record after its partition was revoked or lost. If the consumer has got the partition
+    /// again, the commit is accepted, and the records that others have read since then may be repeated.
     pub async fn commit(&self, record: &ConsumerRecord) -> Result<(), CommitError> {
         let offset = OffsetAndMetadata {
             offset: record.offset.advance(1),

@@ -34,7 +34,7 @@ enum Stage {
     New,
     /// The offsets of processed records are being committed.
     Commits(Option<Answer>),
-    /// The offsets that the listener named are being committed.
+    /// The offsets that the listener named are being committed. For the application, the partitions are gone.
     Last(Option<Answer>),
 }
 
@@ -80,24 +80,42 @@ impl Consumer {
     }
 
     fn lost(&mut self, partitions: &[TopicPartition], why: &Loss) {
-        let lost: Vec<TopicPartition> =
-            partitions.iter().filter(|at| self.owned.contains_key(*at)).cloned().collect();
-        for at in &lost {
-            self.drop_partition(at);
-        }
+        self.drop_without_revocation(partitions);
         self.revoking.retain_mut(|revocation| {
-            revocation.at.retain(|at| !lost.contains(at));
+            revocation.at.retain(|at| !partitions.contains(at));
             !revocation.at.is_empty()
         });
-        if let Some(listener) = self.config.listener.clone().filter(|_| !lost.is_empty()) {
-            listener.on_lost(&lost);
-        }
         if *why == Loss::NotPolled {
             self.errors.push_back(ConsumerError::PollInterval { interval: self.config.max_poll_interval });
         }
     }
 
-    pub(super) fn drop_partition(&mut self, at: &TopicPartition) {
+    /// Drops these partitions. The listener learns of those that the group had assigned.
+    pub(super) fn drop_without_revocation(&mut self, partitions: &[TopicPartition]) {
+        let is_from_group =
+            |at: &&TopicPartition| self.owned.get(*at).is_some_and(|owned| owned.since.is_some());
+        let lost: Vec<TopicPartition> = partitions.iter().filter(is_from_group).cloned().collect();
+        partitions.iter().for_each(|at| self.drop_partition(at));
+        if let Some(listener) = self.config.listener.as_ref().filter(|_| !lost.is_empty()) {
+            listener.on_lost(&lost);
+        }
+    }
+
+    /// Calls the listener's `on_revoked`, queues the commit that it asks for, and drops the partitions.
+    ///
+    /// They are dropped before the commit has ended, because the application's call may end earlier. If the
+    /// application still saw them, it would keep their positions, and could commit them over those of the next
+    /// owner.
+    fn revoke(&mut self, partitions: &[TopicPartition]) -> Option<Answer> {
+        let (commits, _) =
+            self.call_listener(partitions, |listener, rebalance| listener.on_revoked(rebalance));
+        let offsets = self.named_offsets(commits);
+        let answer = (!offsets.is_empty()).then(|| self.submit_with_answer(offsets));
+        partitions.iter().for_each(|at| self.drop_partition(at));
+        answer
+    }
+
+    fn drop_partition(&mut self, at: &TopicPartition) {
         self.note_lost(at);
         self.start_offsets.forget(at);
         self.stop_reading(at);
@@ -140,18 +158,12 @@ impl Consumer {
             Stage::Commits(answer) => {
                 self::wait(answer, until, self.identity.group_text()).await;
                 let at = revocation.at.clone();
-                let (commits, _) =
-                    self.call_listener(&at, |listener, rebalance| listener.on_revoked(rebalance));
-                let offsets = self.named_offsets(commits);
-                let answer = (!offsets.is_empty()).then(|| self.submit_with_answer(offsets));
+                let answer = self.revoke(&at);
                 self.set_stage(Stage::Last(answer));
             }
             Stage::Last(answer) => {
                 self::wait(answer, until, self.identity.group_text()).await;
                 let Some(revocation) = self.revoking.pop_front() else { return };
-                for at in &revocation.at {
-                    self.drop_partition(at);
-                }
                 let (group, partitions) = (self.identity.group_text(), revocation.at.len());
                 tracing::info!(group, partitions, "partitions are given back");
                 if let Mode::Subscribed(member) = &self.mode {
@@ -205,11 +217,7 @@ impl Consumer {
         let mut outcome = Ok(());
         if self.shared.epoch().is_some() {
             outcome = self.commit_last(&partitions).await;
-            let (commits, _) =
-                self.call_listener(&partitions, |listener, rebalance| listener.on_revoked(rebalance));
-            let offsets = self.named_offsets(commits);
-            if !offsets.is_empty() {
-                let answer = self.submit_with_answer(offsets);
+            if let Some(answer) = self.revoke(&partitions) {
                 outcome = outcome.and(last_commit(answer, self.config.api_timeout).await);
             }
         }
@@ -220,7 +228,7 @@ impl Consumer {
 
     /// Drops all partitions and errors.
     pub(super) fn forget_all(&mut self) {
-        self.assignment().iter().for_each(|at| self.drop_partition(at));
+        self.drop_without_revocation(&self.assignment());
         self.revoking.clear();
         self.errors.clear();
         self.rejected = None;

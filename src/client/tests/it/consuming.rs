@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, TOPIC};
 use super::reading::fill;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -599,13 +599,55 @@ async fn a_member_waits_for_brokers_that_do_not_know_its_partitions_yet() {
 async fn a_cancelled_unsubscribe_leaves_no_partitions() {
     let cluster = Cluster::start(1).await;
     fill(&cluster, 1, 10).await;
-    let mut consumer = consumer(&cluster, config()).await;
+    let listener = Arc::new(ListenerLog::default());
+    let mut with_listener = config();
+    with_listener.listener = Some(Arc::clone(&listener) as Arc<dyn RebalanceListener>);
+    let mut consumer = consumer(&cluster, with_listener).await;
     next(&mut consumer).await;
-    assert!(tokio::time::timeout(Duration::ZERO, consumer.unsubscribe()).await.is_err());
+    assert!(consumer.unsubscribe().now_or_never().is_none());
     consumer.subscribe([TOPIC]).unwrap();
     assert_eq!(consumer.assignment(), []);
+    assert_eq!((listener.all("revoked"), listener.all("lost")), (vec![], vec![0]));
     next(&mut consumer).await;
     consumer.commit().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_revoked_partition_is_gone_while_the_commit_of_the_listener_still_runs() {
+    let cluster = Cluster::start(2).await;
+    let listener = Arc::new(ListenerLog { commit: Mutex::new(Some(0)), ..ListenerLog::default() });
+    let mut with_listener = config().enable_auto_commit(false);
+    with_listener.listener = Some(Arc::clone(&listener) as Arc<dyn RebalanceListener>);
+    let mut first = consumer(&cluster, with_listener).await;
+    let starts = async {
+        while first.position(&at(0)).is_none() || first.position(&at(1)).is_none() {
+            first.poll(Duration::from_millis(5)).await.unwrap();
+        }
+    };
+    tokio::time::timeout(LONG, starts).await.expect("the first member gets both partitions");
+    cluster.groups.lock().commit_faults = vec![Some(ErrorCode::CoordinatorNotAvailable); 10_000].into();
+    let mut second = consumer(&cluster, config()).await;
+    let revokes = async {
+        while listener.all("revoked").is_empty() {
+            first.poll(Duration::from_millis(5)).await.unwrap();
+        }
+    };
+    tokio::time::timeout(LONG, revokes).await.expect("one partition is revoked");
+    let revoked = listener.all("revoked")[0];
+    assert_eq!(first.assignment(), [at(1 - revoked)]);
+    assert_eq!(first.given(&at(revoked)), None);
+
+    cluster.groups.lock().commit_faults.clear();
+    let moves = async {
+        while second.assignment().is_empty() {
+            first.poll(Duration::from_millis(5)).await.unwrap();
+            second.poll(Duration::from_millis(5)).await.unwrap();
+        }
+    };
+    tokio::time::timeout(LONG, moves).await.expect("the partition moves");
+    assert_eq!(cluster.groups.lock().commits.first(), Some(&(revoked, 0)));
+    first.close().await.unwrap();
+    assert_eq!((listener.all("revoked"), listener.all("lost")), (vec![revoked, 1 - revoked], vec![]));
 }
 
 #[tokio::test]
