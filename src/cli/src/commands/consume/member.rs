@@ -354,6 +354,13 @@ impl State {
         }
     }
 
+    /// Forgets a partition that the member no longer has. Returns its last position.
+    fn forget(&mut self, at: &TopicPartition) -> Option<OffsetAndMetadata> {
+        self.unfinished.take_if(|unfinished| unfinished == at);
+        self.dirty.remove(at);
+        self.printed.remove(at)
+    }
+
     fn take_dirty(&mut self) -> Vec<(TopicPartition, OffsetAndMetadata)> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty.into_iter().filter_map(|at| Some((at.clone(), self.printed.get(&at)?.clone()))).collect()
@@ -402,8 +409,7 @@ impl RebalanceListener for SharedState {
             if !state.has_left {
                 state.set_position(at, rebalance.given(at));
             }
-            state.dirty.remove(at);
-            if let Some(offset) = state.printed.remove(at)
+            if let Some(offset) = state.forget(at)
                 && out
             {
                 rebalance.commit(at, offset);
@@ -419,8 +425,7 @@ impl RebalanceListener for SharedState {
         );
         let mut state = self.lock();
         for at in partitions {
-            state.dirty.remove(at);
-            state.printed.remove(at);
+            state.forget(at);
         }
     }
 }
