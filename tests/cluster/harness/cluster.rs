@@ -7,6 +7,7 @@ pub use state::PartitionState;
 
 use super::api::Api;
 use super::cli::Cli;
+use super::failure::{remember_reasons, repeat_reason};
 use super::ports::free_ports;
 use super::server::Server;
 use std::path::PathBuf;
@@ -120,6 +121,7 @@ impl Cluster {
 
     /// The same with these network namespaces and addresses.
     pub fn start_in(setup: Setup, hosts: Box<dyn HostLayout>) -> Cluster {
+        remember_reasons();
         let home = tempfile::tempdir().unwrap();
         let (_, host) = hosts.rest();
         let ports = free_ports(usize::try_from(setup.controllers).unwrap());
@@ -407,6 +409,7 @@ impl Drop for Cluster {
             for server in controllers.chain(rest) {
                 eprintln!("--- last lines of a server's standard error:\n{}", server.stderr_tail());
             }
+            repeat_reason();
         }
         if keep {
             let kept = std::mem::replace(&mut self.home, tempfile::tempdir().unwrap()).keep();

@@ -1,6 +1,7 @@
 //! A `thalweg dev` process with its own data folder.
 
 use super::cli::{Cli, program};
+use super::failure::{remember_reasons, repeat_reason};
 use super::running_command::read_lines;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{File, OpenOptions};
@@ -212,6 +213,7 @@ impl Dev {
     }
 
     fn spawn(&mut self, listen: SocketAddr, stdout: Stdio) -> &mut Option<ChildStdout> {
+        remember_reasons();
         assert!(self.running.is_none(), "the server already runs");
         let stderr = OpenOptions::new().create(true).append(true).open(self.stderr_path()).unwrap();
         let mut command = program();
@@ -227,6 +229,7 @@ impl Drop for Dev {
     fn drop(&mut self) {
         if thread::panicking() {
             eprintln!("last lines of the server's standard error:\n{}", self.stderr_tail());
+            repeat_reason();
         }
     }
 }

@@ -7,6 +7,7 @@ mod cli;
 mod cluster;
 mod continuous_producer;
 mod dev;
+mod failure;
 mod folders;
 mod groups;
 mod lines;
