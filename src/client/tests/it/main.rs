@@ -11,6 +11,7 @@ mod groups;
 mod log;
 mod producing;
 mod reading;
+mod rebalancing;
 mod released_api;
 mod transacting;
 mod transactions;
