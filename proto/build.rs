@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::error::Error;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const FILES: &[&str] = &[
     "thalweg/v1/access.proto",
@@ -52,6 +52,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The descriptors for gRPC reflection. Without the source information they have a quarter of the size.
     fs::write(out.join("thalweg_descriptor.bin"), compiler.encode_file_descriptor_set())?;
     fs::write(out.join("repeated_fields.rs"), repeated_fields(&compiler.file_descriptor_set()))?;
+    fs::write(out.join("call_messages.rs"), call_messages(&compiler.file_descriptor_set()))?;
     tonic_prost_build::configure()
         // Keeps payloads as the received `Bytes`, without a copy.
         .bytes(".")
@@ -63,7 +64,34 @@ fn main() -> Result<(), Box<dyn Error>> {
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;
-    Ok(())
+    redirect_calls(&out.join("thalweg.v1.rs"))?;
+    redirect_calls(&out.join("thalweg.internal.v1.rs"))
+}
+
+/// Makes the generated clients and servers in this file use `call.rs`. tonic has no setting for that.
+fn redirect_calls(file: &Path) -> Result<(), Box<dyn Error>> {
+    let mut source = fs::read_to_string(file)?;
+    for (generated, ours) in [
+        ("self.inner.unary(", "crate::call::unary(&mut self.inner, "),
+        ("tonic::server::Grpc::new(", "crate::call::Server::new("),
+    ] {
+        if !source.contains(generated) {
+            return Err(
+                format!("tonic does not generate `{generated}` any more: adapt redirect_calls").into()
+            );
+        }
+        source = source.replace(generated, ours);
+    }
+    Ok(fs::write(file, source)?)
+}
+
+/// The source that implements `CallMessage` in `codec.rs` for the requests and answers of all methods.
+fn call_messages(protos: &FileDescriptorSet) -> String {
+    let methods = protos.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
+    let names: BTreeSet<&str> =
+        methods.flat_map(|method| [method.input_type(), method.output_type()]).collect();
+    let path = |name: &str| name.replacen(".thalweg", "crate", 1).replace('.', "::") + ",\n";
+    format!("call_messages! {{\n{}}}\n", names.into_iter().map(path).collect::<String>())
 }
 
 /// The source of `fields_of` in `scan.rs`: the paths to the repeated fields of each request of the public API.
