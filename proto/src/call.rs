@@ -30,10 +30,12 @@ where
     Ok(answer.map(received))
 }
 
+/// Hides the type of a message.
 fn outgoing<T: CallMessage>(message: T) -> Outgoing {
     Box::new(message)
 }
 
+/// Restores the type of a message that `AnyCodec::decoding::<U>()` has decoded.
 fn received<U: CallMessage>(message: Incoming) -> U {
     *message.downcast().expect("the codec was made for this type")
 }
