@@ -50,6 +50,12 @@ async fn without_a_quorum_produce_and_fetch_continue() {
     for controller in [other, leader] {
         cluster.controller(controller).kill();
     }
+    // A call that is forwarded while the leader dies has an unknown outcome, and so another error code.
+    eventually("the last controller knows that none leads", || {
+        let described = cluster.describe_cluster();
+        let has_answered = !described["controllers"].as_array()?.is_empty();
+        (has_answered && described["controller_leader_id"] == 0).then_some(())
+    });
     let api = cluster.api(1).await;
     let mut request = tonic::Request::new(v1::CreateTopicsRequest {
         topics: vec![v1::NewTopic { name: "new".into(), ..Default::default() }],
