@@ -50,7 +50,8 @@ async fn without_a_quorum_produce_and_fetch_continue() {
     for controller in [other, leader] {
         cluster.controller(controller).kill();
     }
-    // A call that is forwarded while the leader dies has an unknown outcome, and so another error code.
+    // Until the last controller notices that the leader is dead, it forwards calls. These can fail with
+    // REQUEST_TIMED_OUT instead of CONTROLLER_NOT_AVAILABLE.
     eventually("the last controller knows that none leads", || {
         let described = cluster.describe_cluster();
         let has_answered = !described["controllers"].as_array()?.is_empty();
