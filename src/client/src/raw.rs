@@ -38,6 +38,8 @@ pub(crate) struct ProduceLink {
     pub(crate) max_request_bytes: usize,
     /// Whether transactions can be committed on the stream.
     pub(crate) accepts_commits: bool,
+    /// Whether writes of the next transaction may follow a commit before it is answered.
+    pub(crate) accepts_next_transaction: bool,
 }
 
 /// A `ProduceStream` to the leader of one partition, for benchmarks and for programs that encode batches
@@ -194,6 +196,7 @@ impl ProduceLink {
             max_in_flight_bytes: bytes(limits.max_in_flight_bytes),
             max_request_bytes: bytes(limits.max_request_bytes),
             accepts_commits: limits.accepts_commits,
+            accepts_next_transaction: limits.accepts_next_transaction,
         })
     }
 }

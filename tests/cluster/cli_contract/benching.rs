@@ -50,6 +50,14 @@ fn the_transaction_benchmark_compares_each_case() {
     let compared =
         cases.iter().filter(|case| case["ratios"].as_array().is_some_and(|ratios| ratios.len() == 1));
     assert_eq!(compared.count(), 3, "{figures}");
+
+    // A turn of 0.3 s has several transactions.
+    let args =
+        ["bench", "transactions", "--seconds", "0.3", "--rounds", "1", "--producers", "1", "-o", "json"];
+    let output = dev.cli(&args).args(["--commit-in-background"]).run().ok();
+    let figures: Value = serde_json::from_str(&output.text()).unwrap();
+    let rate = figures["cases"][0]["transactional_records_per_second"].as_f64();
+    assert!(rate.is_some_and(|rate| rate > 0.0), "{figures}");
 }
 
 #[test]

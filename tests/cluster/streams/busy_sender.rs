@@ -9,7 +9,7 @@ use thalweg_client::{Client, ProducerConfig, Record};
 const GIVES_UP_AFTER: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_batch_is_sent_while_the_task_that_filled_it_keeps_its_thread() {
+async fn full_batches_are_sent_while_the_task_that_filled_them_keeps_its_thread() {
     let dev = Dev::start();
     Api::connect(&dev).await.create_topic("t", 1, &[]).await;
     let client = Client::connect(dev.addr().to_string().as_str()).await.unwrap();
@@ -20,12 +20,19 @@ async fn a_full_batch_is_sent_while_the_task_that_filled_it_keeps_its_thread() {
         producer.send(record()).await.unwrap().await.unwrap();
         // Let the producer's own tasks become idle.
         tokio::time::sleep(Duration::from_millis(100)).await;
-        let mut first = producer.try_send(record()).unwrap();
-        drop(producer.try_send(record()).unwrap());
+        // Each record closes the batch of the one before it. Some are sent while others are in flight.
+        let mut deliveries = Vec::new();
+        for _ in 0..50 {
+            deliveries.push(producer.try_send(record()).unwrap());
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        deliveries.pop();
         let begun = Instant::now();
-        while (&mut first).now_or_never().is_none() {
-            assert!(begun.elapsed() < GIVES_UP_AFTER, "the first batch was not delivered");
-            std::thread::sleep(Duration::from_millis(1));
+        for mut delivery in deliveries {
+            while (&mut delivery).now_or_never().is_none() {
+                assert!(begun.elapsed() < GIVES_UP_AFTER, "a full batch was not delivered");
+                std::thread::sleep(Duration::from_millis(1));
+            }
         }
     });
     task.await.unwrap();

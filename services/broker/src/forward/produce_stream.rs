@@ -218,6 +218,14 @@ where
 
     fn take_in(&mut self, message: Option<Inbound>) {
         match message {
+            // The writes behind it might be forwarded, whatever becomes of the commit.
+            Some(Ok(request))
+                if request.commit.as_ref().is_some_and(|commit| commit.next_transaction_follows) =>
+            {
+                let message =
+                    "this needs a stream whose first write has ROUTING_LEADER_ONLY; nothing was committed";
+                self.finish(Err(ApiError::invalid("commit.next_transaction_follows", message).to_status()));
+            }
             Some(Ok(request)) => self.dispatch(request),
             Some(Err(status)) => {
                 let most = self.node.config.limits.max_request_bytes;

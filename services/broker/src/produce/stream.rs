@@ -12,7 +12,7 @@
 use super::fence::Writer;
 use super::join_queue::{Answered, JoinQueue, Key, Waiting};
 use super::request::{Acks, DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
-use super::stream_commit::{StreamCommits, too_early};
+use super::stream_commit::{StreamCommits, next_is_unread, too_early};
 use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, timed_out, weight, yield_to_transport};
 use crate::access::Access;
@@ -184,7 +184,12 @@ where
             }
             () = self.timer.as_mut(), if waiting && self.timer_at.is_some() => self.timer_at = None,
             // If the broker stops meanwhile, the stream ends without the answer, and the client repeats the commit.
-            answer = self.commits.answered(), if self.commits.is_running() => return Some(answer),
+            (answer, may_read_on) = self.commits.answered(), if self.commits.is_running() => {
+                if !may_read_on {
+                    self.stage = Stage::Draining(Err(next_is_unread().to_status()));
+                }
+                return Some(answer);
+            }
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
             message = self.inbound.next(), if wanted && room => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
@@ -206,6 +211,7 @@ where
         let caller = trace::of_stream(self.node.engine.replicas.tracing(), &request);
         let correlation_id = request.correlation_id;
         if let Some(commit) = request.commit {
+            let is_followed = commit.next_transaction_follows;
             let begun = if request.produce.is_some() {
                 Err(ApiError::invalid("commit", "set either produce or commit, not both"))
             } else if !self.pending.is_empty() {
@@ -215,6 +221,9 @@ where
             };
             if let Err(error) = begun {
                 self.push(correlation_id, Err(error), 0);
+                if is_followed {
+                    self.stage = Stage::Draining(Err(next_is_unread().to_status()));
+                }
             }
             return;
         }
@@ -395,6 +404,7 @@ pub fn opened(node: &Node) -> v1::ProduceStreamResponse {
         max_in_flight_bytes: limits.stream_in_flight_bytes as u64,
         max_request_bytes: limits.max_request_bytes as u64,
         accepts_commits: true,
+        accepts_next_transaction: true,
     };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
 }

@@ -14,6 +14,7 @@ use opentelemetry::trace::{FutureExt as _, SpanContext};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::trace::remote;
+use thalweg_core::ErrorCode;
 use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
@@ -30,7 +31,7 @@ pub struct StreamCommits {
     joined: Option<Joined>,
     // When the last commit was answered.
     answered_at: Option<Instant>,
-    running: Option<BoxFuture<'static, v1::ProduceStreamResponse>>,
+    running: Option<BoxFuture<'static, (v1::ProduceStreamResponse, bool)>>,
 }
 
 /// The transaction that partitions have joined last.
@@ -77,14 +78,24 @@ impl StreamCommits {
         span: Option<SpanContext>,
     ) -> Result<(), ApiError> {
         let leader_markers = self.leader_markers(node, &commit);
-        let v1::ProduceStreamCommit { transactional_id, producer_id, producer_epoch } = commit;
+        let v1::ProduceStreamCommit {
+            transactional_id,
+            producer_id,
+            producer_epoch,
+            next_transaction_follows,
+        } = commit;
         let outcome = v1::TransactionOutcome::Commit.into();
         let request = v1::EndTransactionRequest { transactional_id, producer_id, producer_epoch, outcome };
         request.check(&self.access)?;
         let (node, caller) =
             (Arc::clone(node), Caller::of_broker(Instant::now() + MAX_WAIT).with_access(&self.access));
         let commit = async move {
-            ack(correlation_id, transaction::end(&node, &caller, request, leader_markers).await)
+            let answer = transaction::end(&node, &caller, request, leader_markers).await;
+            // After any other answer, another transaction or even another producer may have the next higher epoch.
+            let is_as_expected = answer.as_ref().is_ok_and(|next| {
+                next.producer_id == producer_id && Some(next.producer_epoch) == producer_epoch.checked_add(1)
+            });
+            (ack(correlation_id, answer), is_as_expected || !next_transaction_follows)
         };
         self.running = Some(match span {
             Some(span) => commit.with_context(remote(span)).boxed(),
@@ -93,8 +104,9 @@ impl StreamCommits {
         Ok(())
     }
 
-    /// The answer to the running commit. Waits for ever if there is none. Cancel safe.
-    pub async fn answered(&mut self) -> v1::ProduceStreamResponse {
+    /// The answer to the running commit, and whether the requests behind it may be read. Waits for ever if there is no
+    /// commit. Cancel safe.
+    pub async fn answered(&mut self) -> (v1::ProduceStreamResponse, bool) {
         let Some(running) = &mut self.running else { return std::future::pending().await };
         let answer = running.await;
         (self.running, self.answered_at) = (None, Some(Instant::now()));
@@ -135,6 +147,12 @@ pub fn too_early() -> ApiError {
     let message =
         "earlier requests of the stream are not answered yet; the transaction stays open, commit it again";
     ApiError::invalid("commit", message)
+}
+
+/// The error that ends a stream if a commit with `next_transaction_follows` has not begun the expected transaction.
+pub fn next_is_unread() -> ApiError {
+    let message = "the commit has not begun a transaction with the next higher epoch; the requests behind it were not read";
+    ApiError::new(ErrorCode::InvalidTransactionState, message)
 }
 
 fn ack(

@@ -46,6 +46,22 @@ impl Stream {
         correlation_id
     }
 
+    /// Sends a request, unless the server has ended the stream.
+    pub async fn send_if_open(&mut self, produce: v1::ProduceRequest) {
+        let request = v1::ProduceStreamRequest {
+            correlation_id: self.next,
+            produce: Some(produce),
+            ..Default::default()
+        };
+        self.next += 1;
+        let _ = self.requests.as_ref().unwrap().send(request).await;
+    }
+
+    /// The code of the error that ends the stream, which must come next.
+    pub async fn error(&mut self) -> ErrorCode {
+        thalweg_proto::ApiError::from_status(&self.event().await.unwrap_err()).unwrap().code
+    }
+
     /// Sends a commit, perhaps with records.
     pub async fn commit(&mut self, commit: v1::ProduceStreamCommit, produce: Option<v1::ProduceRequest>) {
         let (correlation_id, commit) = (self.next, Some(commit));

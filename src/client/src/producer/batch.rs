@@ -86,6 +86,11 @@ impl Batch {
         Ok(bytes)
     }
 
+    /// Whether the batch's transaction waits for the commit of the previous one.
+    pub(crate) fn is_held(&self) -> bool {
+        self.shared.tracked.is_held()
+    }
+
     /// The trace context to send with the batch, if one of its records is traced.
     pub(crate) fn trace(&self) -> Option<proto::TraceContext> {
         self.shared.trace.as_ref().map(|batch_context| batch_context.wire().clone())

@@ -39,7 +39,9 @@ pub use record::{OwnedHeader, OwnedRecord, ProducerRecord, Record, RecordMetadat
 pub use typed::{Serializer, TypedProducer, serializers};
 
 pub(crate) use dispatch::to_identity;
+pub(crate) use inbox::share_woken_task;
 pub(crate) use tracker::Outcomes;
+pub(crate) use transactional::Flush;
 pub(crate) use window::Identity;
 
 use crate::{Client, ClientError};

@@ -4,7 +4,7 @@
 use super::batch::Batch;
 use super::delivery::{BatchState, Callback, Delivery};
 use super::error::DeliveryError;
-use super::inbox::LaneOwner;
+use super::inbox::{LaneOwner, share_woken_task};
 use super::memory::Reserved;
 use super::record::ProducerRecord;
 use super::tracker::Tracked;
@@ -36,8 +36,6 @@ pub(crate) struct QueueState {
     /// The size of records without a key since the sticky partition last changed, in bytes.
     pub(crate) sticky_bytes: usize,
     pub(crate) owner: LaneOwner,
-    /// Whether the sender found nothing to send, and no batch is in flight. Then no answer will wake the sender.
-    is_idle: bool,
     /// Why the queue accepts no more records, if it is closed.
     closed: Option<DeliveryError>,
 }
@@ -80,7 +78,6 @@ impl PartitionQueue {
             ready: VecDeque::new(),
             sticky_bytes: 0,
             owner: LaneOwner::Unused,
-            is_idle: true,
             closed: None,
         };
         Arc::new(PartitionQueue {
@@ -181,16 +178,15 @@ impl QueueState {
         });
     }
 
-    /// Lets the open batch be sent before its linger ends. Returns whether there is anything to send.
-    pub(crate) fn request_flush(&mut self) -> bool {
+    /// Lets the open batch be sent before its linger ends.
+    pub(crate) fn request_flush(&mut self) {
         if let Some(open) = &mut self.open {
             open.flush_requested = true;
         }
-        !self.is_empty()
     }
 
     /// Closes the open batch, so that it can be sent.
-    fn close_open(&mut self) {
+    pub(crate) fn close_open(&mut self) {
         if let Some(open) = self.open.take()
             && !open.builder.is_empty()
         {
@@ -208,7 +204,6 @@ impl QueueState {
 
     /// Takes the oldest batch that can be sent now. `idle` means that the partition has no batch in flight.
     pub(crate) fn drain(&mut self, now: Instant, linger: Duration, idle: bool) -> Drained<Batch> {
-        self.is_idle = idle;
         if self.ready.is_empty() {
             let Some(open) = &self.open else { return Drained::Empty };
             let due = open.created + linger;
@@ -221,22 +216,25 @@ impl QueueState {
             }
             self.close_open();
         }
-        self.is_idle &= self.ready.is_empty();
         self.ready.pop_front().map_or(Drained::Empty, Drained::Batch)
     }
 
-    /// Tells the partition's task that a batch was opened.
-    ///
-    /// Tokio runs a woken task on the thread that woke it, when the running task yields. A task that sends in a loop
-    /// yields only when the buffer memory is full, and nothing would be sent until then. So this spawns an empty
-    /// task. Tokio then moves the woken task to a queue from which another thread can take it.
+    /// Whether the oldest batch belongs to a transaction that waits for the commit of the previous one.
+    pub(crate) fn is_held(&self) -> bool {
+        match self.ready.front() {
+            Some(batch) => batch.is_held(),
+            None => self.open.as_ref().is_some_and(|open| open.tracked.is_held()),
+        }
+    }
+
+    /// Tells the partition's task that a batch was opened, unless that task must wait for an answer anyway.
     pub(crate) fn signal_new_batch(&mut self) {
+        if self.owner.waits_for_answer() {
+            return;
+        }
         self.owner.signal();
-        if !self.ready.is_empty()
-            && std::mem::take(&mut self.is_idle)
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            runtime.spawn(async {});
+        if !self.ready.is_empty() {
+            share_woken_task();
         }
     }
 

@@ -87,9 +87,8 @@ fn without_linger_a_batch_waits_for_the_one_in_flight() {
 #[test]
 fn a_flushed_batch_is_sent_at_once_and_accepts_records_until_then() {
     let fixture = Fixture::new();
-    assert!(!fixture.queue.lock().request_flush());
     fixture.append(b"a", fixture.at(0)).unwrap();
-    assert!(fixture.queue.lock().request_flush());
+    fixture.queue.lock().request_flush();
     fixture.append(b"b", fixture.at(0)).unwrap();
     let drained = fixture.queue.lock().drain(fixture.at(0), Duration::ZERO, false);
     let Drained::Batch(mut batch) = drained else { panic!("a flush was requested") };

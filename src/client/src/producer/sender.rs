@@ -9,7 +9,7 @@ use super::inbox::{Inbox, LaneOwner};
 use super::lane::{Lane, Reroute};
 use super::queue::Drained;
 use super::shared::Shared;
-use super::stream_commit::SentCommit;
+use super::stream_commit::{Ahead, SentCommit};
 use crate::ClientError;
 use crate::error::describe;
 use crate::metadata::Leader;
@@ -36,6 +36,12 @@ const ANSWER_GRACE: Duration = Duration::from_secs(1);
 const MAX_ANSWERS_PER_TURN: usize = 64;
 /// The most batches to send before answers and new partitions are processed.
 const MAX_BATCHES_PER_TURN: usize = 64;
+/// If a stream was idle, a batch of this many bytes ends the turn. The broker then works on it while the next ones are
+/// encoded.
+const LARGE_BATCH: usize = 64 << 10;
+/// No further batch follows an unanswered commit once this many bytes do. They give the broker work for the time in which
+/// the answer travels. More would delay the commit itself, and fill the connection that other producers share.
+const BYTES_BEHIND_COMMIT: usize = 64 << 10;
 
 /// The sender of one leader.
 pub(crate) struct Sender {
@@ -137,7 +143,10 @@ impl Sender {
         let answer_limit = shared.config.request_timeout + ANSWER_GRACE;
         loop {
             let now = Instant::now();
-            self.send_commit(&link);
+            if self.send_commit(&link) {
+                // Let the transport write the commit before the next batches are encoded.
+                tokio::task::yield_now().await;
+            }
             self.handle_events(now);
             let more = match self.send_ready(&mut link, now).await {
                 Ok(more) => more,
@@ -168,8 +177,8 @@ impl Sender {
         }
     }
 
-    /// Sends the waiting commit, if the stream has no unanswered requests.
-    fn send_commit(&mut self, link: &ProduceLink) {
+    /// Sends the waiting commit, if the stream has no unanswered requests. Returns whether held batches may follow it.
+    fn send_commit(&mut self, link: &ProduceLink) -> bool {
         if self.shared.transactional_id.is_some()
             && let Some(commit) = self.inbox.take_commit()
             && self.sent.is_empty()
@@ -177,7 +186,17 @@ impl Sender {
         {
             self.commit = commit.send(link, self.next_correlation);
             self.next_correlation += 1;
+            if self.ahead().is_some() {
+                (0..).take(self.lanes.len()).for_each(|slot| self.make_ready(slot));
+                return true;
+            }
         }
+        false
+    }
+
+    /// Set while held batches may be sent behind the unanswered commit.
+    fn ahead(&self) -> Option<Ahead> {
+        self.commit.as_ref()?.ahead
     }
 
     /// Handles new lanes, signals and timers.
@@ -190,7 +209,8 @@ impl Sender {
                 self.lanes.push(None);
                 u32::try_from(self.lanes.len() - 1).expect("a broker leads far fewer than 2^32 partitions")
             });
-            lane.set_owner(LaneOwner::Sender { inbox: Arc::clone(&self.inbox), slot, signalled: false });
+            let inbox = Arc::clone(&self.inbox);
+            lane.set_owner(LaneOwner::Sender { inbox, slot, signalled: false, waits_for_answer: false });
             lane.in_ready = false;
             lane.in_lingering = false;
             self.lanes[slot as usize] = Some(lane);
@@ -236,9 +256,10 @@ impl Sender {
                 return Ok(false);
             }
             let Some(slot) = self.ready.pop_front() else { return Ok(false) };
+            let ahead = self.ahead().filter(|_| self.sent_bytes < BYTES_BEHIND_COMMIT);
             let Some(lane) = self.lanes[slot as usize].as_mut() else { continue };
             lane.in_ready = false;
-            let next = next_batch(lane, &self.shared, now);
+            let next = next_batch(lane, &self.shared, ahead, now);
             if let Drained::Wait(due) = next
                 && !std::mem::replace(&mut lane.in_lingering, true)
             {
@@ -289,6 +310,9 @@ impl Sender {
             }
             self.next_correlation += 1;
             self.make_ready(slot);
+            if self.sent.len() == 1 && size >= LARGE_BATCH {
+                return Ok(true);
+            }
         }
         Ok(!self.ready.is_empty())
     }
@@ -362,16 +386,29 @@ impl Sender {
 }
 
 /// Takes a lane's next batch, marks it as in flight and encodes it. Also returns its trace context.
-fn next_batch(lane: &mut Lane, shared: &Shared, now: Instant) -> Drained<(Bytes, Option<TraceContext>)> {
+fn next_batch(
+    lane: &mut Lane,
+    shared: &Shared,
+    ahead: Option<Ahead>,
+    now: Instant,
+) -> Drained<(Bytes, Option<TraceContext>)> {
     loop {
+        let waits_for_answer = !lane.window.is_idle() && !lane.window.may_send(shared.config.max_in_flight);
         // Clear the signal before the check, so that a record that arrives after the check signals again.
-        lane.queue.lock().owner.clear_signal();
-        let Ok(identity) = shared.identity_to_send() else {
+        lane.queue.lock().owner.clear_signal(waits_for_answer);
+        let Ok(current) = shared.identity_to_send() else {
             if shared.abandon_if_no_transaction(std::iter::once(&mut *lane)) {
                 return Drained::Empty;
             }
             continue;
         };
+        // The commit may have got its result from another call meanwhile.
+        let ahead = ahead.filter(|ahead| Some(ahead.committing) == current);
+        let identity = ahead.map(|ahead| ahead.next).or(current);
+        // Batches that followed a commit on a broken stream must wait for the commit's result.
+        if ahead.is_none() && lane.window.batches_mut().next().is_some_and(|batch| batch.is_held()) {
+            return Drained::Busy;
+        }
         // The batches in flight of an earlier transaction keep their epoch, which the next batch must not
         // have.
         let is_of_earlier = shared.transactional_id.is_some() && lane.window.identity() != identity;
@@ -383,9 +420,15 @@ fn next_batch(lane: &mut Lane, shared: &Shared, now: Instant) -> Drained<(Bytes,
             None => {
                 let idle = lane.window.is_idle();
                 let mut queue = lane.queue.lock();
-                // If the next transaction has begun meanwhile, its records must not get the epoch of the last one.
-                if shared.transactional_id.is_some() && shared.identity() != identity {
-                    continue;
+                if shared.transactional_id.is_some() {
+                    // Check this first. A transaction gets its epoch before its batches are released.
+                    if ahead.is_none() && queue.is_held() {
+                        return Drained::Busy;
+                    }
+                    // If the next transaction has begun meanwhile, its records must not get the epoch of the last one.
+                    if shared.identity() != current {
+                        continue;
+                    }
                 }
                 let drained = queue.drain(now, shared.config.linger, idle);
                 drop(queue);

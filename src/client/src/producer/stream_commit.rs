@@ -2,6 +2,9 @@
 //!
 //! This is only a first attempt. After any failure the producer calls EndTransaction, which may be repeated and
 //! gives the same answer.
+//!
+//! If the next transaction has begun already, its held batches follow the commit on the same stream at once. They
+//! have the epoch that the commit is expected to return. The broker reads them only if it does.
 
 use super::dispatch::to_identity;
 use super::inbox::Inbox;
@@ -10,6 +13,8 @@ use crate::proto::{ProduceStreamAck, ProduceStreamCommit, ProduceStreamRequest};
 use crate::raw::ProduceLink;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
+use thalweg_core::ProducerEpoch;
+use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
 use tokio::sync::oneshot;
 
 /// The longest wait for the answer on a stream.
@@ -19,13 +24,33 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Commit {
     message: ProduceStreamCommit,
+    ahead: Option<Ahead>,
     next: oneshot::Sender<Identity>,
 }
 
 /// A commit on a stream that has no answer yet.
 pub(crate) struct SentCommit {
     correlation: u64,
+    /// Set if held batches may follow this commit.
+    pub(crate) ahead: Option<Ahead>,
     next: oneshot::Sender<Identity>,
+}
+
+/// Lets the held batches of the next transaction be sent behind a commit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ahead {
+    /// The identity of the transaction that is being committed.
+    pub(crate) committing: Identity,
+    /// The identity that the next transaction gets if the commit succeeds.
+    pub(crate) next: Identity,
+}
+
+impl Ahead {
+    /// `None` if the epochs are nearly used up, because the next transaction may then get a new producer id.
+    pub(crate) fn of(committing: Identity) -> Option<Ahead> {
+        let epoch = ProducerEpoch(committing.epoch.get().checked_add(1)?);
+        (epoch < LAST_PRODUCER_EPOCH).then_some(Ahead { committing, next: Identity { epoch, ..committing } })
+    }
 }
 
 /// The inbox of the sender that received the latest ack, if its stream accepts commits.
@@ -40,15 +65,22 @@ impl CommitRoute {
 
     /// Commits a transaction whose records are all acknowledged. Returns the identity for the next one. `None`: the
     /// transaction may or may not be committed.
-    pub(crate) async fn commit(&self, id: &str, identity: Identity, limit: Duration) -> Option<Identity> {
+    pub(crate) async fn commit(
+        &self,
+        id: &str,
+        identity: Identity,
+        ahead: Option<Ahead>,
+        limit: Duration,
+    ) -> Option<Identity> {
         let inbox = std::mem::take(&mut *self.lock()).upgrade()?;
         let message = ProduceStreamCommit {
             transactional_id: id.to_owned(),
             producer_id: identity.id.get(),
             producer_epoch: identity.epoch.get().into(),
+            next_transaction_follows: false,
         };
         let (next, answer) = oneshot::channel();
-        inbox.push_commit(Commit { message, next });
+        inbox.push_commit(Commit { message, ahead, next });
         tokio::time::timeout(limit.min(MAX_WAIT), answer).await.ok()?.ok()
     }
 
@@ -63,13 +95,14 @@ impl Commit {
         if self.next.is_closed() {
             return None;
         }
+        let ahead = self.ahead.filter(|_| link.accepts_next_transaction);
         let request = ProduceStreamRequest {
             correlation_id: correlation,
-            commit: Some(self.message),
+            commit: Some(ProduceStreamCommit { next_transaction_follows: ahead.is_some(), ..self.message }),
             ..Default::default()
         };
         link.requests.try_send(request).ok()?;
-        Some(SentCommit { correlation, next: self.next })
+        Some(SentCommit { correlation, ahead, next: self.next })
     }
 }
 

@@ -1,7 +1,7 @@
 //! The topics and partitions that a producer uses.
 
 use super::error::DeliveryError;
-use super::queue::PartitionQueue;
+use super::queue::{PartitionQueue, QueueState};
 use crate::TopicMetadata;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use rand::Rng;
@@ -105,13 +105,26 @@ impl Topics {
 
     /// Lets all open batches be sent at once.
     pub(crate) fn flush_all(&self) {
+        self.signal_waiting(QueueState::request_flush);
+    }
+
+    /// Calls `change` for each queue that has records, and tells the queue's task.
+    pub(crate) fn signal_waiting(&self, change: fn(&mut QueueState)) {
         for topic in self.all.load().values() {
             for queue in &topic.queues {
                 let mut state = queue.lock();
-                if state.request_flush() {
+                if !state.is_empty() {
+                    change(&mut state);
                     state.owner.signal();
                 }
             }
+        }
+    }
+
+    /// Tells the task of each partition to check it.
+    pub(crate) fn signal_all(&self) {
+        for topic in self.all.load().values() {
+            topic.queues.iter().for_each(|queue| queue.lock().owner.signal());
         }
     }
 

@@ -3,7 +3,7 @@
 use super::delivery::BatchState;
 use super::error::DeliveryError;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use thalweg_core::{Offset, TopicPartition};
 use tokio::sync::Notify;
@@ -23,6 +23,8 @@ pub(crate) struct Outcomes {
     first_failure: OnceLock<DeliveryError>,
     has_failed: Notify,
     written: OnceLock<(TopicPartition, Offset)>,
+    /// Whether the records must not be sent yet, because the previous transaction is being committed.
+    is_held: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -30,6 +32,8 @@ struct State {
     next: u64,
     open: BTreeMap<u64, Arc<BatchState>>,
     outcomes: Arc<Outcomes>,
+    /// The outcomes of the transaction that gets new records while the one of `outcomes` is being committed.
+    held: Option<Arc<Outcomes>>,
 }
 
 /// The entry of one batch. Dropping it removes the entry.
@@ -46,7 +50,8 @@ impl Tracker {
         let id = state.next;
         state.next += 1;
         state.open.insert(id, Arc::clone(batch));
-        Tracked { tracker: Arc::clone(self), outcomes: Arc::clone(&state.outcomes), id }
+        let outcomes = Arc::clone(state.held.as_ref().unwrap_or(&state.outcomes));
+        Tracked { tracker: Arc::clone(self), outcomes, id }
     }
 
     /// The batches that have no outcome at this moment.
@@ -58,7 +63,12 @@ impl Tracker {
         self.lock().open.is_empty()
     }
 
-    /// The outcomes of the current transaction. Without transactions: those of all records.
+    /// Whether a transaction has begun whose batches are held.
+    pub(crate) fn has_held(&self) -> bool {
+        self.lock().held.is_some()
+    }
+
+    /// The outcomes of the transaction whose records may be sent. Without transactions: those of all records.
     pub(crate) fn outcomes(&self) -> Arc<Outcomes> {
         Arc::clone(&self.lock().outcomes)
     }
@@ -66,8 +76,33 @@ impl Tracker {
     /// Counts the outcomes of the records that are sent from now on separately. Returns them.
     pub(crate) fn begin_transaction(&self) -> Arc<Outcomes> {
         let outcomes = Arc::<Outcomes>::default();
-        self.lock().outcomes = Arc::clone(&outcomes);
+        let mut state = self.lock();
+        (state.outcomes, state.held) = (Arc::clone(&outcomes), None);
         outcomes
+    }
+
+    /// Like [`begin_transaction`](Self::begin_transaction), but the new batches are held until
+    /// [`release_held`](Self::release_held).
+    pub(crate) fn begin_held_transaction(&self) -> Arc<Outcomes> {
+        let outcomes = Arc::new(Outcomes { is_held: AtomicBool::new(true), ..Outcomes::default() });
+        self.lock().held = Some(Arc::clone(&outcomes));
+        outcomes
+    }
+
+    /// Lets the held transaction fail, so that it must be aborted.
+    pub(crate) fn fail_held(&self) {
+        if let Some(outcomes) = &self.lock().held {
+            outcomes.fail(1, &DeliveryError::TransactionAborted);
+        }
+    }
+
+    /// Lets the held batches be sent.
+    pub(crate) fn release_held(&self) {
+        let mut state = self.lock();
+        if let Some(outcomes) = state.held.take() {
+            outcomes.is_held.store(false, Ordering::Release);
+            state.outcomes = outcomes;
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -76,11 +111,14 @@ impl Tracker {
 }
 
 impl Tracked {
+    /// Whether the batch must not be sent yet.
+    pub(crate) fn is_held(&self) -> bool {
+        self.outcomes.is_held.load(Ordering::Acquire)
+    }
+
     /// Counts records of the batch that were not delivered.
     pub(crate) fn failed(&self, records: u32, error: &DeliveryError) {
-        self.outcomes.first_failure.get_or_init(|| error.clone());
-        self.outcomes.failed.fetch_add(u64::from(records), Ordering::Release);
-        self.outcomes.has_failed.notify_waiters();
+        self.outcomes.fail(records, error);
     }
 
     /// Remembers the position of a written record, unless one is known already.
@@ -90,6 +128,12 @@ impl Tracked {
 }
 
 impl Outcomes {
+    fn fail(&self, records: u32, error: &DeliveryError) {
+        self.first_failure.get_or_init(|| error.clone());
+        self.failed.fetch_add(u64::from(records), Ordering::Release);
+        self.has_failed.notify_waiters();
+    }
+
     /// The number of records that were not delivered.
     pub(crate) fn failed_records(&self) -> u64 {
         self.failed.load(Ordering::Acquire)

@@ -3,8 +3,11 @@
 
 use super::Producer;
 use super::config::ProducerConfig;
+use super::delivery::BatchState;
 use super::error::DeliveryError;
+use super::queue::QueueState;
 use super::shared::Shared;
+use super::stream_commit::Ahead;
 use super::tracker::Outcomes;
 use super::window::Identity;
 use crate::{Acks, Client, ConfigError};
@@ -24,6 +27,32 @@ impl ProducerConfig {
     }
 }
 
+/// The batches of a transaction that had no outcome when its commit began.
+pub(crate) struct Flush {
+    batches: Vec<Arc<BatchState>>,
+    outcomes: Arc<Outcomes>,
+}
+
+impl Flush {
+    /// Waits until every record of the transaction is written, or one has failed.
+    pub(crate) async fn written(&self) -> Result<(), DeliveryError> {
+        let finished = async {
+            for batch in &self.batches {
+                Arc::clone(batch).finished().await;
+            }
+        };
+        tokio::select! {
+            () = self.outcomes.failure() => {}
+            () = finished => {}
+        }
+        // The count is raised after the error is stored, and before the batch counts as finished.
+        match self.outcomes.first_failure().filter(|_| self.outcomes.failed_records() > 0) {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
+}
+
 impl Producer {
     /// Starts a producer that sends records only while a transaction is open.
     pub(crate) fn start_transactional(client: Client, config: ProducerConfig, id: Arc<str>) -> Producer {
@@ -36,17 +65,28 @@ impl Producer {
         self.shared().begin_transaction(identity)
     }
 
-    /// Sends all buffered records, and waits until every record is written or one has failed.
-    pub(crate) async fn flush_transaction(&self, outcomes: &Outcomes) -> Result<(), DeliveryError> {
-        tokio::select! {
-            () = outcomes.failure() => {}
-            _ = self.flush() => {}
-        }
-        // The count is raised after the error is stored, and before the batch counts as finished.
-        match outcomes.first_failure().filter(|_| outcomes.failed_records() > 0) {
-            Some(error) => Err(error.clone()),
-            None => Ok(()),
-        }
+    /// Sends all buffered records at once. Later records get new batches.
+    pub(crate) fn flush_transaction(&self) -> Flush {
+        let shared = self.shared();
+        shared.topics.signal_waiting(QueueState::close_open);
+        Flush { batches: shared.tracker.snapshot(), outcomes: shared.tracker.outcomes() }
+    }
+
+    /// Begins a transaction while the previous one is being committed. Its records are held in the buffer until
+    /// [`release_held`](Self::release_held). Call [`flush_transaction`](Self::flush_transaction) first, so that no batch
+    /// gets records of both. Returns the outcomes of the new transaction.
+    pub(crate) fn begin_held_transaction(&self) -> Arc<Outcomes> {
+        self.shared().tracker.begin_held_transaction()
+    }
+
+    /// Lets the held transaction fail. Its records are then not sent after the commit of the previous one.
+    pub(crate) fn fail_held(&self) {
+        self.shared().tracker.fail_held();
+    }
+
+    /// Sends the held records with this producer epoch. The previous transaction must be committed.
+    pub(crate) fn release_held(&self, identity: Identity) {
+        self.shared().release_held(identity);
     }
 
     /// Tries to commit a transaction whose records are all written, on the stream that had the last of them. Returns the
@@ -55,20 +95,24 @@ impl Producer {
         let shared = self.shared();
         // With tracing on, use EndTransaction: a commit on a stream has no span.
         let id = shared.transactional_id.as_deref().filter(|_| !shared.client.tracing().is_on())?;
-        shared.commit_route.commit(id, identity, shared.config.max_block).await
+        let ahead = Ahead::of(identity).filter(|_| shared.tracker.has_held());
+        shared.commit_route.commit(id, identity, ahead, shared.config.max_block).await
     }
 
-    /// Sends nothing from now on, fails the records without an outcome, and waits until each has one.
-    pub(crate) async fn end_transaction(&self) {
+    /// Sends nothing from now on, and lets the records without an outcome fail.
+    pub(crate) fn stop_sending(&self) {
         let shared = self.shared();
         shared.set_identity(None);
-        let open = shared.tracker.snapshot();
-        if open.is_empty() {
-            return;
+        if !shared.tracker.is_empty() {
+            shared.topics.wake_all();
+            shared.dispatch.wake();
         }
-        shared.topics.wake_all();
-        shared.dispatch.wake();
-        for batch in open {
+    }
+
+    /// [Stops sending](Self::stop_sending), and waits until each record has an outcome.
+    pub(crate) async fn end_transaction(&self) {
+        self.stop_sending();
+        for batch in self.shared().tracker.snapshot() {
             batch.finished().await;
         }
     }

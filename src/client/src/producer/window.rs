@@ -227,7 +227,11 @@ impl<B: Item> Window<B> {
         assert!(self.in_flight.is_empty(), "batches can be requeued only when none is in flight");
         self.failed.append(&mut self.retry);
         std::mem::swap(&mut self.failed, &mut self.retry);
+        let count = self.retry.len();
         self.retry.retain(|entry| !entry.batch.settled());
+        if self.retry.len() < count {
+            self.forget_transaction();
+        }
         self.halted = false;
     }
 
@@ -237,6 +241,13 @@ impl<B: Item> Window<B> {
         self.failed.clear();
         self.retry.clear();
         self.halted &= !self.in_flight.is_empty();
+        self.forget_transaction();
+    }
+
+    /// Lets the next transaction begin at sequence 0, because this one has lost batches and cannot be committed. If
+    /// they followed a commit that has failed, the next transaction may get the same epoch.
+    fn forget_transaction(&mut self) {
+        self.identity.take_if(|identity| identity.transactional);
     }
 
     /// Whether the window needs a new producer epoch to continue.

@@ -165,6 +165,22 @@ fn the_next_transaction_waits_only_for_batches_in_flight() {
 }
 
 #[test]
+fn a_transaction_that_gets_the_epoch_of_dropped_batches_begins_at_sequence_0() {
+    for has_expired in [false, true] {
+        let mut window = Window::new(transaction(0));
+        window.send_new(Fake::new(0, 3), transaction(1));
+        window.disconnect();
+        if has_expired {
+            window.batches_mut().for_each(|batch| batch.settled.set(true));
+            window.requeue_failed();
+        } else {
+            window.drop_retries();
+        }
+        assert_eq!(window.send_new(Fake::new(3, 1), transaction(1)).stamp.base_sequence, Sequence(0));
+    }
+}
+
+#[test]
 fn without_identity_there_are_no_sequences() {
     let mut window = Window::new(None);
     assert_eq!(window.send_new(Fake::new(0, 4), None).stamp, ProducerStamp::NONE);

@@ -28,7 +28,8 @@ pub struct TransactionalProducerConfig {
     /// How records are sent. [`acks`](ProducerConfig::acks) must be `All`, and
     /// [`enable_idempotence`](ProducerConfig::enable_idempotence) true.
     /// [`max_block`](ProducerConfig::max_block) also limits each call that begins or ends a transaction or
-    /// sends offsets.
+    /// sends offsets. The wait for the records of a commit comes before that, and is limited by
+    /// [`delivery_timeout`](ProducerConfig::delivery_timeout).
     pub producer: ProducerConfig,
 }
 

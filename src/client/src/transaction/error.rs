@@ -43,6 +43,15 @@ pub enum TransactionError {
     /// find out whether the transaction is committed.
     #[error("it is not known whether the transaction is committed; commit again to find out: {0}")]
     Undecided(ClientError),
+    /// The commit that [`commit_and_begin`](crate::Transaction::commit_and_begin) started has failed, for this reason.
+    /// Neither that transaction nor the one after it counts. If the error is retriable, begin again with the input of
+    /// both.
+    #[error("the previous transaction is not committed, so the next one cannot be: {0}")]
+    Previous(Box<TransactionError>),
+    /// No server has given the result of the commit that [`commit_and_begin`](crate::Transaction::commit_and_begin)
+    /// started. That commit goes on, and this call has changed nothing. Repeat it.
+    #[error("it is not known yet whether the previous transaction is committed; repeat the call: {0}")]
+    PreviousUndecided(ClientError),
     /// A commit has begun. Call [`commit`](crate::Transaction::commit) again for its result.
     #[error("the transaction is being committed; commit again for the result")]
     Committing,
@@ -91,7 +100,10 @@ impl TransactionError {
             TransactionError::MustAbort(AbortReason::Refused(error)) => error.code(),
             TransactionError::TimedOut { .. } => Some(ErrorCode::TransactionTimedOut),
             TransactionError::Fenced { .. } => Some(ErrorCode::ProducerFenced),
-            TransactionError::Undecided(error) | TransactionError::Client(error) => error.code(),
+            TransactionError::Previous(error) => error.code(),
+            TransactionError::Undecided(error)
+            | TransactionError::PreviousUndecided(error)
+            | TransactionError::Client(error) => error.code(),
             TransactionError::Ended { .. } | TransactionError::Committing => {
                 Some(ErrorCode::InvalidTransactionState)
             }
@@ -114,7 +126,9 @@ impl TransactionError {
             }
             TransactionError::MustAbort(AbortReason::Lost(_))
             | TransactionError::TimedOut { .. }
-            | TransactionError::Undecided(_) => true,
+            | TransactionError::Undecided(_)
+            | TransactionError::PreviousUndecided(_) => true,
+            TransactionError::Previous(error) => error.retriable(),
             TransactionError::Fenced { .. }
             | TransactionError::Ended { .. }
             | TransactionError::Committing => false,

@@ -9,6 +9,7 @@
 //! Each transaction has its own producer epoch, which the end of the previous one returned. So a delayed
 //! batch of an ended transaction has an older epoch, and the servers refuse it.
 
+mod background;
 mod config;
 mod coordinator;
 mod error;
@@ -20,8 +21,9 @@ use crate::consumer::{OffsetsToSend, SentOffsets};
 use crate::producer::{Identity, Outcomes};
 use crate::{
     Client, ClientError, CommitError, Consumer, Delivery, DeliveryError, OffsetAndMetadata, Producer,
-    ProducerRecord, RecordMetadata, proto,
+    ProducerRecord, RecordMetadata, SendError, proto,
 };
+use background::BackgroundCommit;
 use coordinator::{Coordinator, End};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -95,6 +97,8 @@ pub struct TransactionalProducer {
     /// Runs the abort of a dropped transaction. It may be dropped outside of an async function.
     runtime: Handle,
     next: Next,
+    /// The last commit in the background, until it is known that the application has its result.
+    last_commit: Option<Arc<BackgroundCommit>>,
     /// A random number for this producer, and how many offset commits it has sent. With them, a coordinator
     /// ignores a delayed commit.
     life: u64,
@@ -131,7 +135,10 @@ enum Next {
 /// A transaction that has not ended, as far as the producer knows.
 #[derive(Clone)]
 struct Open {
+    /// The producer id and epoch. While `previous` is set, these are those of the previous transaction.
     identity: Identity,
+    /// The commit of the previous transaction, until its result has given this one its identity.
+    previous: Option<Arc<BackgroundCommit>>,
     outcomes: Arc<Outcomes>,
     /// Whether a commit was sent that has no answer yet.
     maybe_committed: bool,
@@ -152,19 +159,24 @@ impl TransactionalProducer {
         let producer = Producer::start_transactional(client, producer, id);
         let next = Next::Ready(identity);
         let (runtime, life) = (Handle::current(), rand::random());
-        Ok(TransactionalProducer { producer, coordinator, runtime, next, life, commits_sent: 0 })
+        Ok(TransactionalProducer {
+            producer,
+            coordinator,
+            runtime,
+            next,
+            last_commit: None,
+            life,
+            commits_sent: 0,
+        })
     }
 
     /// Begins a transaction. If the previous one was dropped, first waits until it is aborted.
     ///
     /// The servers learn about the transaction with its first record or offset, and its timeout begins then.
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
-        let identity = match self.end_last().await? {
-            Some(identity) => identity,
-            None => return Err(self.coordinator.fenced()),
-        };
+        let identity = self.end_last_and_report().await?.ok_or_else(|| self.coordinator.fenced())?;
         let outcomes = self.producer.begin_transaction(identity);
-        let open = Open { identity, outcomes, maybe_committed: false, offsets: Vec::new() };
+        let open = Open::new(identity, outcomes);
         // In case the application leaks the transaction.
         self.next = Next::Open(open.clone());
         Ok(Transaction { owner: self, open, is_used: AtomicBool::new(false), failure: None, ended: None })
@@ -172,7 +184,7 @@ impl TransactionalProducer {
 
     /// Closes the producer. If the last transaction was dropped, first waits until it is aborted.
     pub async fn close(mut self) -> Result<(), TransactionError> {
-        self.end_last().await?;
+        self.end_last_and_report().await?;
         self.producer.close().await?;
         Ok(())
     }
@@ -180,6 +192,16 @@ impl TransactionalProducer {
     /// The name of the producer.
     pub fn transactional_id(&self) -> &str {
         &self.coordinator.id
+    }
+
+    /// Like [`end_last`](Self::end_last), but first reports a commit in the background that has failed or is undecided.
+    async fn end_last_and_report(&mut self) -> Result<Option<Identity>, TransactionError> {
+        let ended = self.end_last().await;
+        let Some(commit) = &self.last_commit else { return Ok(ended?) };
+        commit.check_reported()?;
+        let identity = ended.map_err(|error| commit.explain(error))?;
+        self.last_commit = None;
+        Ok(identity)
     }
 
     /// Waits until the last transaction has ended. Returns the identity for the next one, or `None` if
@@ -209,8 +231,21 @@ impl From<End> for Next {
 }
 
 impl Open {
-    /// Aborts the transaction, unless it turns out to be committed.
-    async fn abort(self, producer: Producer, coordinator: Coordinator) -> Result<End, ClientError> {
+    fn new(identity: Identity, outcomes: Arc<Outcomes>) -> Open {
+        Open { identity, previous: None, outcomes, maybe_committed: false, offsets: Vec::new() }
+    }
+
+    /// Aborts the transaction, unless it turns out to be committed. First waits for the commit of the previous one.
+    async fn abort(mut self, producer: Producer, coordinator: Coordinator) -> Result<End, ClientError> {
+        if let Some(previous) = self.previous.take() {
+            producer.fail_held();
+            match previous.result().await? {
+                Ok(End { next: Some(identity), .. }) => self.identity = identity,
+                Ok(End { next: None, .. }) => return Ok(End { committed: false, next: None }),
+                // No record of this transaction was sent. The servers know only the previous one.
+                Err(_) => self = previous.open.clone(),
+            }
+        }
         producer.end_transaction().await;
         let end = coordinator.abort(self.identity, self.outcomes.written(), self.maybe_committed).await?;
         if end.committed {
@@ -231,15 +266,15 @@ impl<'a> Transaction<'a> {
     }
 
     async fn send_record(&self, record: ProducerRecord<'_>) -> Result<Delivery, TransactionError> {
-        self.use_to_send()?;
-        Ok(self.owner.producer.send(record).await?)
+        self.check_usable()?;
+        self.accepted(self.owner.producer.send(record).await)
     }
 
     /// Sends a record like [`send`](Self::send), but never waits: see
     /// [`Producer::try_send`](crate::Producer::try_send).
     pub fn try_send<'r>(&self, record: impl Into<ProducerRecord<'r>>) -> Result<Delivery, TransactionError> {
-        self.use_to_send()?;
-        Ok(self.owner.producer.try_send(record)?)
+        self.check_usable()?;
+        self.accepted(self.owner.producer.try_send(record))
     }
 
     /// Sends a record like [`send`](Self::send), and calls `callback` with its outcome: see
@@ -249,11 +284,11 @@ impl<'a> Transaction<'a> {
         record: impl Into<ProducerRecord<'r>>,
         callback: impl FnOnce(Result<RecordMetadata, DeliveryError>) + Send + 'static,
     ) -> impl Future<Output = Result<(), TransactionError>> {
-        let usable = self.use_to_send();
+        let usable = self.check_usable();
         let sent = self.owner.producer.send_with(record, callback);
         async move {
             usable?;
-            Ok(sent.await?)
+            self.accepted(sent.await)
         }
     }
 
@@ -294,6 +329,13 @@ impl<'a> Transaction<'a> {
     }
 
     async fn send_all_offsets(&mut self, offsets: OffsetsToSend) -> Result<(), TransactionError> {
+        match self.wait_for_identity().await {
+            // Whatever becomes of the previous transaction, this one lacks its offsets.
+            Err(TransactionError::PreviousUndecided(error)) => {
+                return Err(self.owner.coordinator.explain_offsets(error));
+            }
+            other => other?,
+        }
         let TransactionalProducer { coordinator, life, commits_sent, .. } = &mut *self.owner;
         for mut part in offsets.requests() {
             self.is_used.store(true, Ordering::Relaxed);
@@ -322,23 +364,31 @@ impl<'a> Transaction<'a> {
     ///
     /// If this fails, the transaction is not committed, with one exception: after
     /// [`Undecided`](TransactionError::Undecided), call `commit` again to find out. That only happens if no
-    /// server answers within [`max_block`](crate::ProducerConfig::max_block).
+    /// server answers within [`max_block`](crate::ProducerConfig::max_block). After
+    /// [`commit_and_begin`](Self::commit_and_begin), this first waits for the [previous commit](Self::previous_commit),
+    /// and returns its errors.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         match self.ended {
             Some(true) => return Ok(()),
             Some(committed) => return Err(TransactionError::Ended { committed }),
             None => {}
         }
+        self.previous_commit().await?;
+        // If the previous commit gave no identity, another producer has taken over.
+        let identity = self.open.previous.is_none().then_some(self.open.identity);
         let TransactionalProducer { producer, coordinator, .. } = &*self.owner;
         if !self.open.maybe_committed {
             if let Some(failure) = &self.failure {
                 return Err(failure.clone());
             }
             if !self.is_used.load(Ordering::Relaxed) {
-                self.end(End { committed: true, next: Some(self.open.identity) });
+                self.end(End { committed: true, next: identity });
                 return Ok(());
             }
-            let delivered = producer.flush_transaction(&self.open.outcomes).await;
+            if identity.is_none() {
+                return Err(coordinator.fenced());
+            }
+            let delivered = producer.flush_transaction().written().await;
             delivered.map_err(|error| coordinator.explain_delivery(&error))?;
             producer.end_transaction().await;
             // Set before the attempt: the application may stop waiting for it.
@@ -358,7 +408,7 @@ impl<'a> Transaction<'a> {
     /// committed, or if no server answers; then the servers abort it after its timeout.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
         if self.ended.is_none() {
-            let end = match self.is_used.load(Ordering::Relaxed) {
+            let end = match self.needs_abort() {
                 false => End { committed: false, next: Some(self.open.identity) },
                 true => {
                     let (producer, coordinator) =
@@ -372,6 +422,11 @@ impl<'a> Transaction<'a> {
             Some(true) => Err(TransactionError::Ended { committed: true }),
             _ => Ok(()),
         }
+    }
+
+    /// Whether the servers may know this transaction, or the end of the previous one is not known.
+    fn needs_abort(&self) -> bool {
+        self.is_used.load(Ordering::Relaxed) || self.open.previous.is_some()
     }
 
     fn end(&mut self, end: End) {
@@ -391,14 +446,26 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Marks the transaction as used. Fails if a further record would be useless.
+    /// Marks the transaction as used if the producer has accepted a record. The servers refuse the commit of a
+    /// transaction without records and offsets.
     #[inline]
-    fn use_to_send(&self) -> Result<(), TransactionError> {
-        if !self.is_used.load(Ordering::Relaxed) {
+    fn accepted<T>(&self, sent: Result<T, SendError>) -> Result<T, TransactionError> {
+        if sent.is_ok() && !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
         }
+        Ok(sent?)
+    }
+
+    /// Fails if a further record would be useless.
+    #[inline]
+    fn check_usable(&self) -> Result<(), TransactionError> {
         if self.ended.is_some() || self.open.maybe_committed || self.open.outcomes.failed_records() > 0 {
             self.check_open()?;
+            if let Some(previous) = &self.open.previous
+                && let Some(failure) = previous.failure(&self.owner.coordinator)
+            {
+                return Err(failure);
+            }
             let failure = self.open.outcomes.first_failure().cloned();
             let failure = failure.unwrap_or(DeliveryError::TransactionAborted);
             return Err(self.owner.coordinator.explain_delivery(&failure));
@@ -412,7 +479,7 @@ impl Drop for Transaction<'_> {
         if self.ended.is_some() {
             return;
         }
-        self.owner.next = match self.is_used.load(Ordering::Relaxed) {
+        self.owner.next = match self.needs_abort() {
             false => Next::Ready(self.open.identity),
             true => {
                 let (producer, coordinator) = (self.owner.producer.clone(), self.owner.coordinator.clone());

@@ -292,6 +292,7 @@ impl ProducerService for Broker {
                 max_in_flight_bytes: 1 << 20,
                 max_request_bytes: 1 << 20,
                 accepts_commits: false,
+                accepts_next_transaction: false,
             };
             let opened = ProduceStreamResponse { event: Some(Event::Opened(opened)) };
             let _ = answers.send(Ok(opened)).await;

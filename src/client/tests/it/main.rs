@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers outside of test functions are tests too")]
 
 mod assigning;
+mod background_commits;
 mod calling;
 mod changing;
 mod cluster;

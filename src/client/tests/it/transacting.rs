@@ -12,9 +12,9 @@ use thalweg_client::{
 };
 use thalweg_core::{ErrorCode, Offset, PartitionId, TopicPartition};
 
-const ID: &str = "copier";
+pub const ID: &str = "copier";
 
-fn config() -> TransactionalProducerConfig {
+pub fn config() -> TransactionalProducerConfig {
     let producer = ProducerConfig {
         linger: Duration::from_millis(1),
         batch_size: 300,
@@ -26,22 +26,22 @@ fn config() -> TransactionalProducerConfig {
     TransactionalProducerConfig::new(ID).producer(producer)
 }
 
-async fn start(cluster: &Cluster) -> TransactionalProducer {
+pub async fn start(cluster: &Cluster) -> TransactionalProducer {
     cluster.client().await.transactional_producer(config()).await.unwrap()
 }
 
-fn record(value: &str) -> ProducerRecord<'_> {
+pub fn record(value: &str) -> ProducerRecord<'_> {
     ProducerRecord::new(TOPIC).partition(PartitionId(0)).value(value.as_bytes())
 }
 
-async fn send_all(transaction: &Transaction<'_>, values: &[&str]) {
+pub async fn send_all(transaction: &Transaction<'_>, values: &[&str]) {
     for value in values {
         drop(transaction.send(record(value)).await.unwrap());
     }
 }
 
 /// The values of the committed records of partition 0.
-fn committed(cluster: &Cluster) -> Vec<String> {
+pub fn committed(cluster: &Cluster) -> Vec<String> {
     let values = cluster.lock().logs[0].committed_values();
     values.into_iter().map(|value| String::from_utf8(value).unwrap()).collect()
 }
@@ -79,6 +79,11 @@ async fn an_empty_transaction_needs_no_call() {
     producer.begin().await.unwrap().commit().await.unwrap();
     producer.begin().await.unwrap().abort().await.unwrap();
     drop(producer.begin().await.unwrap());
+    // A record that the producer refuses leaves the transaction empty.
+    let mut transaction = producer.begin().await.unwrap();
+    transaction.send(record("a").partition(PartitionId(7))).await.unwrap_err();
+    transaction.commit().await.unwrap();
+    drop(transaction);
     let mut transaction = producer.begin().await.unwrap();
     assert_eq!(cluster.lock().transactions.end_calls, 0);
     send_all(&transaction, &["a"]).await;
@@ -318,7 +323,7 @@ fn at(partition: i32) -> TopicPartition {
     format!("{TOPIC}-{partition}").parse().unwrap()
 }
 
-fn consumer(client: &Client) -> Consumer {
+pub fn consumer(client: &Client) -> Consumer {
     let config = ConsumerConfig::new("g")
         .isolation(Isolation::ReadCommitted)
         .enable_auto_commit(false)
@@ -329,7 +334,7 @@ fn consumer(client: &Client) -> Consumer {
 }
 
 /// Writes numbered records to partition 0.
-async fn fill(client: &Client, count: usize) {
+pub async fn fill(client: &Client, count: usize) {
     let producer = client.producer(ProducerConfig::default()).await.unwrap();
     for index in 0..count {
         drop(producer.send(record(&index.to_string())).await.unwrap());
@@ -338,7 +343,7 @@ async fn fill(client: &Client, count: usize) {
 }
 
 /// Reads this number of records.
-async fn read(consumer: &mut Consumer, count: usize) -> Vec<String> {
+pub async fn read(consumer: &mut Consumer, count: usize) -> Vec<String> {
     let mut values = Vec::new();
     while values.len() < count {
         let records = consumer.poll(Duration::from_secs(20)).await.unwrap();
@@ -504,7 +509,7 @@ enum Way {
     Drop,
 }
 
-fn record_fault() -> impl Strategy<Value = Fault> {
+pub fn record_fault() -> impl Strategy<Value = Fault> {
     prop_oneof![
         10 => Just(Fault::None),
         1 => Just(Fault::Break),
@@ -516,7 +521,7 @@ fn record_fault() -> impl Strategy<Value = Fault> {
     ]
 }
 
-fn call_fault() -> impl Strategy<Value = CallFault> {
+pub fn call_fault() -> impl Strategy<Value = CallFault> {
     prop_oneof![
         6 => Just(CallFault::None),
         2 => Just(CallFault::LoseAnswer),

@@ -21,6 +21,8 @@ use tokio::time::{Instant, sleep};
 const LIMIT: Duration = Duration::from_secs(12);
 /// How often an undecided commit is repeated.
 const COMMITS: usize = 2;
+/// Percentage of transactions that are committed while the next one is filled.
+const IN_BACKGROUND: u64 = 30;
 
 /// Returns a new producer and its number in the recorded events.
 pub async fn open(
@@ -44,8 +46,11 @@ pub async fn open(
 pub struct Recorded<'a> {
     transaction: Transaction<'a>,
     run_state: &'a Rc<RunState>,
+    process: Process,
     id: TransactionId,
     deliveries: JoinSet<()>,
+    /// The transaction that is being committed in the background, and its deliveries.
+    previous: Option<(TransactionId, JoinSet<()>)>,
 }
 
 impl<'a> Recorded<'a> {
@@ -57,7 +62,7 @@ impl<'a> Recorded<'a> {
     ) -> Result<Recorded<'a>, TransactionError> {
         let transaction = producer.begin().await?;
         let id = run_state.transactions.borrow_mut().begin(process);
-        Ok(Recorded { transaction, run_state, id, deliveries: JoinSet::new() })
+        Ok(Recorded { transaction, run_state, process, id, deliveries: JoinSet::new(), previous: None })
     }
 
     /// Sends a record.
@@ -80,6 +85,7 @@ impl<'a> Recorded<'a> {
 
     /// Commits the transaction. An error means that it is aborted, unless it is `Undecided`.
     pub async fn commit(mut self) -> Result<(), TransactionError> {
+        self.previous_commit().await?;
         let run_state = self.run_state;
         run_state.transactions.borrow_mut().asks_for_commit(self.id, run_state.now());
         let mut ended = self.transaction.commit().await;
@@ -88,20 +94,54 @@ impl<'a> Recorded<'a> {
                 ended = self.transaction.commit().await;
             }
         }
-        while self.deliveries.join_next().await.is_some() {}
-        let events = &mut run_state.transactions.borrow_mut();
-        match &ended {
-            Ok(()) => events.committed(self.id, run_state.now()),
-            Err(TransactionError::Undecided(_)) => {}
-            Err(_) => events.aborted(self.id),
+        note_end(run_state, self.id, self.deliveries, ended).await
+    }
+
+    /// Starts to commit the transaction in the background, and goes on as the next transaction.
+    pub async fn commit_and_begin(&mut self) -> Result<(), TransactionError> {
+        self.previous_commit().await?;
+        self.transaction.commit_and_begin().await?;
+        // The commit's task cannot have run yet: the simulation has one thread.
+        let events = &mut self.run_state.transactions.borrow_mut();
+        events.asks_for_commit(self.id, self.run_state.now());
+        let id = std::mem::replace(&mut self.id, events.begin(self.process));
+        self.previous = Some((id, std::mem::take(&mut self.deliveries)));
+        Ok(())
+    }
+
+    /// Waits for the commit in the background, if there is one, and records its result.
+    async fn previous_commit(&mut self) -> Result<(), TransactionError> {
+        let Some((id, deliveries)) = self.previous.take() else { return Ok(()) };
+        let mut ended = self.transaction.previous_commit().await;
+        for _ in 1..COMMITS {
+            if let Err(TransactionError::PreviousUndecided(_)) = ended {
+                ended = self.transaction.previous_commit().await;
+            }
         }
-        ended
+        note_end(self.run_state, id, deliveries, ended).await
     }
 
     /// Ends like a killed process: without an abort.
     pub fn die(self) {
         std::mem::forget(self.transaction);
     }
+}
+
+/// Records the result of a commit, and returns it.
+async fn note_end(
+    run_state: &RunState,
+    id: TransactionId,
+    mut deliveries: JoinSet<()>,
+    ended: Result<(), TransactionError>,
+) -> Result<(), TransactionError> {
+    while deliveries.join_next().await.is_some() {}
+    let events = &mut run_state.transactions.borrow_mut();
+    match &ended {
+        Ok(()) => events.committed(id, run_state.now()),
+        Err(TransactionError::Undecided(_) | TransactionError::PreviousUndecided(_)) => {}
+        Err(_) => events.aborted(id),
+    }
+    ended
 }
 
 /// Writes transactions until `end`, or until the first error that does not allow to go on.
@@ -137,7 +177,7 @@ pub async fn write(
     Ok(())
 }
 
-/// Writes one transaction. `Ok(false)`: the producer was killed in the middle.
+/// Writes one transaction, or several with commits in the background. `Ok(false)`: the producer was killed in the middle.
 async fn write_one(
     run_state: &Rc<RunState>,
     producer: &mut TransactionalProducer,
@@ -146,11 +186,17 @@ async fn write_one(
     dice: &mut Dice,
 ) -> Result<bool, TransactionError> {
     let mut transaction = Recorded::begin(run_state, producer, process).await?;
-    for _ in 0..dice.between(1, 6) {
-        transaction.send(*dice.pick(partitions), run_state.value()).await?;
-        if dice.chance(2) {
-            sleep(dice.time(write::HANG.0, write::HANG.1)).await;
+    loop {
+        for _ in 0..dice.between(1, 6) {
+            transaction.send(*dice.pick(partitions), run_state.value()).await?;
+            if dice.chance(2) {
+                sleep(dice.time(write::HANG.0, write::HANG.1)).await;
+            }
         }
+        if !dice.chance(IN_BACKGROUND) {
+            break;
+        }
+        transaction.commit_and_begin().await?;
     }
     match dice.below(100) {
         0..6 => {
@@ -195,25 +241,32 @@ pub async fn copy(
         if records.is_empty() {
             continue;
         }
-        let copies = note(run_state, process, &records);
+        let mut copies = note(run_state, process, &records);
         let mut transaction = Recorded::begin(run_state, &mut producer, process).await?;
-        let copied = async {
-            for (partition, copy) in copies {
-                transaction.send(partition, copy).await?;
-            }
+        let ended = loop {
+            let copied = async {
+                for (partition, copy) in copies {
+                    transaction.send(partition, copy).await?;
+                }
+                if !calm() && dice.chance(4) {
+                    sleep(dice.time(HANG.0, HANG.1)).await;
+                }
+                transaction.transaction.send_offsets(&consumer).await
+            };
+            let copied = copied.await;
             if !calm() && dice.chance(4) {
-                sleep(dice.time(HANG.0, HANG.1)).await;
+                transaction.die();
+                return Ok(());
             }
-            transaction.transaction.send_offsets(&consumer).await
-        };
-        let copied = copied.await;
-        if !calm() && dice.chance(4) {
-            transaction.die();
-            return Ok(());
-        }
-        let ended = match copied {
-            Ok(()) => transaction.commit().await,
-            Err(error) => Err(error),
+            let begun = match copied {
+                Ok(()) if dice.chance(IN_BACKGROUND) => transaction.commit_and_begin().await,
+                Ok(()) => break transaction.commit().await,
+                Err(error) => Err(error),
+            };
+            if begun.is_err() {
+                break begun;
+            }
+            copies = note(run_state, process, &consumer.poll(POLL).await.unwrap_or_default());
         };
         match ended {
             Ok(()) => {}

@@ -6,7 +6,75 @@ use thalweg_core::ErrorCode;
 
 fn commit_of(producer: &Producer) -> v1::ProduceStreamCommit {
     let (producer_id, producer_epoch) = (producer.producer_id, producer.epoch);
-    v1::ProduceStreamCommit { transactional_id: producer.id.clone(), producer_id, producer_epoch }
+    let transactional_id = producer.id.clone();
+    v1::ProduceStreamCommit { transactional_id, producer_id, producer_epoch, next_transaction_follows: false }
+}
+
+/// The first batch of the producer's transaction for this partition, which must not be forwarded.
+fn to_leader(producer: &Producer, partition: i32) -> v1::ProduceRequest {
+    v1::ProduceRequest {
+        routing: v1::Routing::LeaderOnly.into(),
+        ..producer.batch_request("t", partition, 0)
+    }
+}
+
+/// Sends the commit of the producer's transaction, and at once a batch of its next transaction to partition 1.
+async fn commit_with_next(stream: &mut Stream, producer: &mut Producer) {
+    stream
+        .commit(v1::ProduceStreamCommit { next_transaction_follows: true, ..commit_of(producer) }, None)
+        .await;
+    producer.epoch += 1;
+    stream.send_if_open(to_leader(producer, 1)).await;
+}
+
+#[tokio::test]
+async fn the_next_transaction_may_follow_a_commit_at_once() {
+    let setup = setup().await;
+    let mut producer = setup.producer("p").await;
+    let (mut stream, opened) = Stream::open_on(&setup.cluster.channel).await;
+    assert!(opened.accepts_next_transaction);
+    stream.send(to_leader(&producer, 0)).await;
+    assert_eq!(stream.ack().await, (0, Ok(0)));
+    commit_with_next(&mut stream, &mut producer).await;
+    assert_eq!(stream.commit_ack().await, (1, Ok(producer.epoch)));
+    assert_eq!(stream.ack().await, (2, Ok(0)));
+    producer.commit().await.unwrap();
+    setup.groups.transactions.completed("p").await;
+    assert_eq!(committed(&setup.cluster.channel, "t", 1).await, ["0"]);
+}
+
+#[tokio::test]
+async fn the_next_transaction_is_not_read_behind_a_commit_that_fails() {
+    let setup = setup().await;
+    let mut producer = setup.producer("p").await;
+    let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
+    stream.send(to_leader(&producer, 0)).await;
+    assert_eq!(stream.ack().await, (0, Ok(0)));
+    // The abort makes the next higher epoch valid, so the partition would accept the batch.
+    producer.abort().await.unwrap();
+    producer.epoch -= 1;
+    commit_with_next(&mut stream, &mut producer).await;
+    assert_eq!(stream.commit_ack().await, (1, Err(ErrorCode::InvalidTransactionState)));
+    assert_eq!(stream.error().await, ErrorCode::InvalidTransactionState);
+}
+
+#[tokio::test]
+async fn the_next_transaction_is_not_read_behind_an_invalid_commit() {
+    let setup = setup().await;
+    let producer = setup.producer("p").await;
+    let commit = || v1::ProduceStreamCommit { next_transaction_follows: true, ..commit_of(&producer) };
+    let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
+    stream.send(to_leader(&producer, 0)).await;
+    assert_eq!(stream.ack().await, (0, Ok(0)));
+    stream.commit(commit(), Some(to_leader(&producer, 1))).await;
+    assert_eq!(stream.commit_ack().await, (1, Err(ErrorCode::InvalidRequest)));
+    assert_eq!(stream.error().await, ErrorCode::InvalidTransactionState);
+
+    // A stream that begins with a commit forwards writes.
+    let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
+    stream.commit(commit(), None).await;
+    assert_eq!(stream.error().await, ErrorCode::InvalidRequest);
+    assert_eq!(setup.groups.transactions.get("p").state.decided(), None);
 }
 
 #[tokio::test]

@@ -281,6 +281,9 @@ pub struct TransactionsBench {
     /// Number of producers that commit at the same time
     #[arg(long, env = "THALWEG_PRODUCERS", value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub producers: u32,
+    /// In the throughput measurement, fill the next transaction during a commit. By default, the producer waits for each commit
+    #[arg(long, env = "THALWEG_COMMIT_IN_BACKGROUND", value_parser = FalseyValueParser::new())]
+    pub commit_in_background: bool,
 }
 
 #[derive(Debug, Clone, Args)]

@@ -63,7 +63,7 @@ pub async fn run(global: &Global, args: &TransactionsBench) -> Result<(), CliErr
         before_each: None,
         results: Vec::new(),
     };
-    suite.throughput(args.rounds).await?;
+    suite.throughput(args.rounds, args.commit_in_background).await?;
     suite.one_by_one(args.rounds).await?;
     suite.many_producers(args.producers).await?;
     suite.isolation(args.rounds).await?;
@@ -74,8 +74,9 @@ pub async fn run(global: &Global, args: &TransactionsBench) -> Result<(), CliErr
 }
 
 impl Suite<'_> {
-    /// One producer sends as fast as it can, and commits every 100 ms.
-    async fn throughput(&mut self, rounds: u32) -> Result<(), CliError> {
+    /// One producer sends as fast as it can, and commits every 100 ms. With `in_background`, it goes on
+    /// sending during a commit.
+    async fn throughput(&mut self, rounds: u32, in_background: bool) -> Result<(), CliError> {
         let common = self.common(1024, false);
         let topic = self.ready_topic(&common).await?;
         let value = common.value()?;
@@ -96,8 +97,15 @@ impl Suite<'_> {
             let begun = Instant::now();
             while begun.elapsed() < time {
                 let mut transaction = transactional.begin().await.map_err(CliError::failed)?;
-                sides.transactional.records +=
-                    send_for(Sender::Transaction(&transaction), record, COMMIT_EVERY).await?;
+                loop {
+                    sides.transactional.records +=
+                        send_for(Sender::Transaction(&transaction), record, COMMIT_EVERY).await?;
+                    // A turn ends only when all of its transactions are committed.
+                    if !in_background || begun.elapsed() >= time {
+                        break;
+                    }
+                    transaction.commit_and_begin().await.map_err(CliError::failed)?;
+                }
                 let sent = Instant::now();
                 transaction.commit().await.map_err(CliError::failed)?;
                 sides.transactional.commits.add(sent.elapsed());
