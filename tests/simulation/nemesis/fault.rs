@@ -13,6 +13,8 @@ const KINDS_PERCENT: u64 = 12;
 const FILES_PERCENT: u64 = 60;
 /// Percentage of file damages during which all brokers are down.
 const DAMAGED_LAST_PERCENT: u64 = 35;
+/// Percentage of the faults of coordinators that are [`Fault::LostStateWrites`], in runs with transactions.
+const LOST_STATE_WRITES_PERCENT: u64 = 40;
 /// Range of the maximum latency of a slow node.
 const LAG: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(6));
 
@@ -88,6 +90,14 @@ pub enum Fault {
         /// The new owner of the shards.
         successor: String,
     },
+    /// A coordinator's messages to one broker are lost, and then it is killed. So its writes to the shards of that broker
+    /// never count, while its markers reach the other brokers.
+    LostStateWrites {
+        /// The coordinator.
+        node: String,
+        /// The broker that gets none of its messages.
+        broker: String,
+    },
     /// A broker's disk has only a few bytes left.
     FullDisk {
         /// The broker.
@@ -158,6 +168,8 @@ pub struct Scene<'a> {
     pub profile: Profile,
     /// The enabled kinds of faults.
     pub kinds: &'a [FaultKind],
+    /// Whether the run has transactions.
+    pub transactions: bool,
     /// Nodes that are down because of other faults.
     pub down: &'a [String],
     /// Keep a majority of the brokers and of the controllers running.
@@ -171,7 +183,7 @@ pub struct Scene<'a> {
 impl Fault {
     /// Chooses a random fault.
     pub fn draw(dice: &mut Dice, scene: Scene<'_>) -> Option<Fault> {
-        let Scene { roster, profile, kinds, down, calm, whole, busiest } = scene;
+        let Scene { roster, profile, kinds, transactions, down, calm, whole, busiest } = scene;
         let share = if profile == Profile::Files { FILES_PERCENT } else { KINDS_PERCENT };
         if !kinds.is_empty() && dice.chance(share) {
             let kind = *dice.pick(kinds);
@@ -209,6 +221,9 @@ impl Fault {
                 let crashable = spare(&coordinators);
                 let node = dice.pick(&coordinators).clone();
                 let crashable = crashable && !down.contains(&node);
+                if transactions && crashable && dice.chance(LOST_STATE_WRITES_PERCENT) {
+                    return Some(Fault::LostStateWrites { node, broker: dice.pick(&brokers).clone() });
+                }
                 let there = |other: &&String| **other != node && !down.contains(other);
                 let successors: Vec<String> = coordinators.iter().filter(there).cloned().collect();
                 // A coordinator that is down has no shards to take over.

@@ -64,6 +64,8 @@ pub struct Nemesis {
     profile: Profile,
     /// The enabled kinds of faults.
     kinds: Vec<FaultKind>,
+    /// Whether the run has transactions.
+    transactions: bool,
     /// Copies of brokers' disks that will replace the disks.
     copies: BTreeMap<String, DiskCopy>,
     /// The files of a broker were damaged, and its replicas are not known to be repaired yet. Until then, no
@@ -85,6 +87,7 @@ impl Nemesis {
             injected: 0,
             profile: plan.profile,
             kinds: plan.kinds.clone(),
+            transactions: plan.transactions,
             copies: BTreeMap::new(),
             damaged: false,
             one_disk_short: false,
@@ -125,9 +128,9 @@ impl Nemesis {
                         crash_after: one.crash_after,
                     });
                 }
-                Fault::ShardTakeover { successor, .. } => {
+                Fault::ShardTakeover { successor: node, .. } | Fault::LostStateWrites { node, .. } => {
                     let until = now + self.lasts();
-                    self.begin(Fault::Kill { node: successor }, now, until, cluster);
+                    self.begin(Fault::Kill { node }, now, until, cluster);
                 }
                 Fault::Damaged { next: node, .. } => {
                     let crash = now + AFTER_VOLUME;
@@ -168,6 +171,7 @@ impl Nemesis {
                 roster: cluster.roster(),
                 profile: self.profile,
                 kinds: &self.kinds,
+                transactions: self.transactions,
                 down: &down,
                 calm,
                 whole,
@@ -277,6 +281,9 @@ impl Nemesis {
             Fault::ShardTakeover { node, broker, .. } => {
                 let pairs = to_controllers(cluster, &[node, broker]);
                 self.links.cut(&pairs, cluster.sim());
+            }
+            Fault::LostStateWrites { node, broker } => {
+                self.links.cut(&[(node.clone(), broker.clone())], cluster.sim())
             }
             Fault::FullDisk { node, left } => {
                 let disk = cluster.disk(node);
@@ -388,6 +395,9 @@ impl Nemesis {
                 let pairs = to_controllers(cluster, &[node, broker]);
                 self.links.mend(&pairs, cluster.sim());
             }
+            Fault::LostStateWrites { node, broker } => {
+                self.links.mend(&[(node.clone(), broker.clone())], cluster.sim())
+            }
             Fault::FullDisk { node, .. } => cluster.disk(node).set_capacity(None),
         }
     }
@@ -399,6 +409,7 @@ fn takes_down(fault: &Fault) -> Vec<String> {
         | Fault::PowerCut { node }
         | Fault::PowerCutAtWrite { node, .. }
         | Fault::DiskFails { node }
+        | Fault::LostStateWrites { node, .. }
         | Fault::DamagedLast { node, .. } => vec![node.clone()],
         Fault::Blackout { nodes } => nodes.clone(),
         Fault::LostVolume { node, next }
