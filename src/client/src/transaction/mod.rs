@@ -298,6 +298,9 @@ impl<'a> Transaction<'a> {
     /// Call this after the records are processed, and before the next call for records. The consumer must not
     /// commit the same offsets itself, so its
     /// [`enable_auto_commit`](crate::ConsumerConfig::enable_auto_commit) must be false.
+    ///
+    /// Not cancel safe. If the future is dropped before it is ready, drop the transaction too. Otherwise it may be
+    /// committed without the offsets, and the records are processed again.
     pub fn send_offsets<'t>(
         &'t mut self,
         consumer: &Consumer,
