@@ -136,6 +136,35 @@ async fn s10_every_claim_must_be_there_and_valid() {
     }
 }
 
+/// Whether a token is accepted whose claim has this value. The same token with the usual value must be.
+async fn is_accepted_with(server: &Server, claim: &str, value: &Value) -> bool {
+    let key = Key::new("1");
+    *server.keys.lock().unwrap() = vec![key.public()];
+    let (provider, mut claims) = (server.provider(), server.claims());
+    provider.verify(&key.token(claims.clone())).await.unwrap();
+    claims[claim] = value.clone();
+    provider.verify(&key.token(claims)).await.is_ok()
+}
+
+/// Bug s10: a claim that did not fit its type was skipped like a missing one.
+#[tokio::test]
+async fn s10_huge_claims_are_refused() {
+    let server = Server::start().await;
+    let beyond_64_bits = [json!(2e19), json!(1e300), json!(f64::MAX), json!(f64::MIN)];
+    let long = "x".repeat(100_000);
+    let huge = [
+        ("exp", beyond_64_bits.to_vec()),
+        ("nbf", [&beyond_64_bits[..], &[json!(u64::MAX), json!(i64::MAX), json!(i64::MIN)]].concat()),
+        ("iss", vec![json!(format!("{}{long}", server.issuer()))]),
+        ("aud", vec![json!(format!("thalweg{long}")), json!(vec!["other"; 10_000])]),
+    ];
+    for (claim, values) in huge {
+        for value in values {
+            assert!(!is_accepted_with(&server, claim, &value).await, "{claim}: {:.60}", value.to_string());
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_issuer_must_describe_itself_over_tls() {
     let server = Server::start().await;

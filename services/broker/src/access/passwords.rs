@@ -164,11 +164,26 @@ mod tests {
 
     /// Bug s13: a message set the costs of a hash.
     #[test]
-    fn the_costs_of_stored_hashes_never_change() {
+    fn s13_the_costs_of_stored_hashes_never_change() {
         // Computed with the reference implementation: argon2 saltsaltsaltsalt -id -k 19456 -t 2 -p 1 -l 32
         let hash = argon2id(b"correct horse", b"saltsaltsaltsalt").unwrap();
         let text: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(text, "01dc1e04bc1c7e59cd5f61d55bc8b532dbbb7ebae7e0a8bb87fad8486b94ec8b");
+    }
+
+    /// Bug s13: the time of a refusal told which users exist.
+    #[tokio::test]
+    async fn s13_an_unknown_user_costs_a_hash() {
+        let (passwords, nobody) = (Passwords::default(), user("nobody"));
+        let others: Vec<_> = (0..MAX_RUNNING).map(|_| passwords.running.try_acquire().unwrap()).collect();
+        let mut check = std::pin::pin!(passwords.check((&nobody, None), None, "12345678".to_owned()));
+        let early = tokio::time::timeout(std::time::Duration::from_millis(50), &mut check).await;
+        assert!(early.is_err(), "the check does not wait for its turn to hash");
+        let began = Instant::now();
+        drop(others);
+        assert_eq!(check.await, Err(wrong()));
+        // No processor mixes 19 MiB twice in this time.
+        assert!(began.elapsed().as_millis() >= 2, "it took only {:?}", began.elapsed());
     }
 
     #[tokio::test]

@@ -96,7 +96,7 @@ async fn a_silent_connection_is_closed() {
 
 /// Bug s12: streams that were reset at once used up the server.
 #[tokio::test]
-async fn a_rapid_reset_closes_the_connection() {
+async fn s12_a_rapid_reset_closes_the_connection() {
     let server = Server::start(ServerConfig::default());
     let mut bytes = [PREFACE, EMPTY_SETTINGS].concat();
     for stream in 0..2_000_u32 {
