@@ -3,6 +3,7 @@
 mod calls;
 mod login;
 mod matrix;
+mod problems;
 mod quotas;
 mod revocation;
 
@@ -10,7 +11,7 @@ use crate::coordinator::Groups;
 use crate::harness::*;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use std::time::Duration;
-use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
+use thalweg_broker::{AccessConfig, AccessMode, BrokerConfig, SecretHash};
 use thalweg_core::access::{
     AccessChange, AccessRule, Operation, PatternType, Principal, ResourceType, Token, TokenId, token_text,
 };
@@ -32,16 +33,17 @@ use tonic::{Code, Request, Status, Streaming};
 const QUIET: Duration = Duration::from_millis(250);
 const ADMIN: &str = "the-administrators-token";
 
+fn require_access_control(config: &mut BrokerConfig) {
+    config.access = AccessConfig {
+        mode: AccessMode::Required,
+        super_users: Vec::new(),
+        oidc: None,
+        admin_token: Some(SecretHash::of(ADMIN)),
+    };
+}
+
 async fn start() -> Cluster {
-    let cluster = Cluster::start_with(|config| {
-        config.access = AccessConfig {
-            mode: AccessMode::Required,
-            super_users: Vec::new(),
-            oidc: None,
-            admin_token: Some(SecretHash::of(ADMIN)),
-        };
-    })
-    .await;
+    let cluster = Cluster::start_with(require_access_control).await;
     let level = finalize(&cluster.controller.image(), FEATURE_LEVEL);
     cluster.controller.propose(level).unwrap();
     cluster

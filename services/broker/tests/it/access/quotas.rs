@@ -98,6 +98,35 @@ async fn a_quota_slows_a_stream_down_without_an_error() {
 }
 
 #[tokio::test]
+async fn a_quota_slows_a_stream_of_writes_down_without_an_error() {
+    use v1::produce_stream_ack::Outcome;
+    use v1::produce_stream_response::Event;
+    let cluster = start().await;
+    create_topic(&cluster, "t").await;
+    let token = member(&cluster).await;
+    set_quota(&cluster, Quota { bytes_in: RATE, ..unlimited() }).await;
+    let requests = (0..4).map(|correlation_id| v1::ProduceStreamRequest {
+        correlation_id,
+        produce: Some(produce_records("t", Some(0), vec![record(None, &"x".repeat(RATE as usize))])),
+        ..Default::default()
+    });
+    let mut client = ProducerServiceClient::with_interceptor(cluster.channel.clone(), with_token(&token));
+    let began = Instant::now();
+    let mut answers = client.produce_stream(open_stream(requests.collect())).await.unwrap().into_inner();
+    let mut offsets = Vec::new();
+    while offsets.len() < 4 {
+        let answer = tokio::time::timeout(TEST_TIMEOUT, answers.message()).await.unwrap();
+        if let Some(Event::Ack(ack)) = answer.unwrap().unwrap().event {
+            let Some(Outcome::Response(written)) = ack.outcome else { panic!("{ack:?}") };
+            offsets.push(written.results[0].base_offset);
+        }
+    }
+    assert_eq!(offsets, [0, 1, 2, 3]);
+    // One second of the quota was saved up, and the last message is not waited for.
+    assert!(began.elapsed() >= Duration::from_secs(2), "it took only {:?}", began.elapsed());
+}
+
+#[tokio::test]
 async fn calls_above_the_quota_wait_or_are_refused() {
     let cluster = start().await;
     let token = member(&cluster).await;
