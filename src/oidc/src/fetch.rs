@@ -15,6 +15,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+/// The answers that are understood. Kubernetes refuses to send its keys as `application/json`.
+const MEDIA_TYPES: &str = "application/json, application/jwk-set+json";
 /// The largest accepted document, in bytes.
 const MAX_BYTES: usize = 256 * 1024;
 
@@ -60,8 +62,7 @@ pub async fn get(connector: &TlsConnector, url: &str, token: Option<&str>) -> Re
     // Ends when `client` is dropped.
     tokio::spawn(connection);
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let mut request =
-        http::Request::get(path).header(HOST, authority.as_str()).header(ACCEPT, "application/json");
+    let mut request = http::Request::get(path).header(HOST, authority.as_str()).header(ACCEPT, MEDIA_TYPES);
     if let Some(token) = token {
         request = request.header(AUTHORIZATION, format!("Bearer {token}"));
     }

@@ -7,6 +7,8 @@ use serde::Deserialize;
 
 /// How much the clocks of the provider and of this machine may differ, in seconds.
 const LEEWAY: u64 = 30;
+/// The start of the year 10000, in seconds since 1970. A later expiry is an error, such as a time in milliseconds.
+const MAX_EXPIRY: u64 = 253_402_300_800;
 
 /// The public keys of a provider.
 #[derive(Debug, Clone, Default)]
@@ -65,7 +67,11 @@ impl Keys {
         validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         let key = DecodingKey::from_jwk(key).map_err(invalid)?;
         let Claims { sub, exp } = decode::<Claims>(token, &key, &validation).map_err(invalid)?.claims;
-        Ok(Identity { subject: sub, expires_at: exp as u64 })
+        let expires_at = exp as u64;
+        if expires_at > MAX_EXPIRY {
+            return Err(TokenError::Invalid("its expiry is after the year 9999".to_owned()));
+        }
+        Ok(Identity { subject: sub, expires_at })
     }
 
     /// The key with this id. A token without an id can only be verified if there is a single key.

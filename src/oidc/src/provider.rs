@@ -98,11 +98,12 @@ impl Provider {
             return Ok(identity);
         }
         let ProviderConfig { issuer, audience, .. } = &self.config;
-        let keys = self.keys.load_full();
+        let mut keys = self.keys.load_full();
         let verified = match keys.verify(token, issuer, audience) {
             Err(TokenError::UnknownKey) => {
                 self.fetch_keys(&keys).await;
-                match self.keys.load().verify(token, issuer, audience) {
+                keys = self.keys.load_full();
+                match keys.verify(token, issuer, audience) {
                     // Nobody knows whether the token is valid.
                     Err(TokenError::UnknownKey) if !self.has_keys().await => Err(TokenError::NoKeys),
                     verified => verified,
@@ -110,7 +111,7 @@ impl Provider {
             }
             verified => verified,
         }?;
-        self.remember(hash, &verified);
+        self.remember(hash, &verified, &keys);
         Ok(verified)
     }
 
@@ -123,8 +124,12 @@ impl Provider {
         self.remembered().get(hash).filter(|identity| identity.expires_at > now).cloned()
     }
 
-    fn remember(&self, hash: [u8; 32], identity: &Identity) {
+    /// Remembers a token that `keys` have verified, unless they have been replaced since.
+    fn remember(&self, hash: [u8; 32], identity: &Identity, keys: &Arc<Keys>) {
         let mut remembered = self.remembered();
+        if !Arc::ptr_eq(keys, &self.keys.load()) {
+            return;
+        }
         if remembered.len() >= MAX_REMEMBERED {
             remembered.clear();
         }
@@ -162,9 +167,9 @@ impl Provider {
             }
         };
         fetched.succeeded_at = Some(Instant::now());
-        // A key may be gone because it was stolen.
-        self.remembered().clear();
         self.keys.store(Arc::new(keys));
+        // A key may be gone because it was stolen. This comes second, so that no token of the old keys is added later.
+        self.remembered().clear();
     }
 
     async fn fetch(&self) -> Result<Keys, ProviderError> {

@@ -165,6 +165,15 @@ async fn s10_huge_claims_are_refused() {
     }
 }
 
+/// Bug s10, with times that fit in 64 bits. Such a token would never end.
+#[tokio::test]
+async fn s10_a_token_with_a_huge_expiry_is_refused() {
+    let server = Server::start().await;
+    for value in [json!(u64::MAX), json!(i64::MAX), json!(1e18)] {
+        assert!(!is_accepted_with(&server, "exp", &value).await, "exp: {value}");
+    }
+}
+
 #[tokio::test]
 async fn an_issuer_must_describe_itself_over_tls() {
     let server = Server::start().await;

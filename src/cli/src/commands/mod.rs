@@ -65,6 +65,8 @@ fn unconnected(global: &Global) -> impl FnOnce(ClientError) -> CliError {
             };
             CliError::failed(status.message()).with_hint(hint)
         }
+        // A broker has answered, so the address is right.
+        error if error.code().is_some() => CliError::failed(error),
         // The error names the cause, which no address changes.
         ClientError::Unreachable { ref last, .. } if last.contains("TLS") || last.contains("certificate") => {
             CliError::failed(error).with_hint("check --tls-ca-file, and the address in --bootstrap")

@@ -106,17 +106,22 @@ impl Server {
                 let (issuer, keys, answered) = (issuer.clone(), Arc::clone(&keys), Arc::clone(&answered));
                 let answer = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
                     answered.fetch_add(1, Ordering::Relaxed);
-                    let body = match request.uri().path() {
-                        "/.well-known/openid-configuration" => {
-                            json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")})
-                        }
-                        _ => json!({"keys": *keys.lock().unwrap()}),
+                    let (media_type, body) = match request.uri().path() {
+                        "/.well-known/openid-configuration" => (
+                            "application/json",
+                            json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")}),
+                        ),
+                        _ => ("application/jwk-set+json", json!({"keys": *keys.lock().unwrap()})),
                     };
-                    async move {
-                        Ok::<_, std::convert::Infallible>(Response::new(Full::new(Bytes::from(
-                            body.to_string(),
-                        ))))
-                    }
+                    // Like the API server of Kubernetes, it answers only with a type that the client accepts.
+                    let status = if request.headers()["accept"].to_str().unwrap().contains(media_type) {
+                        200
+                    } else {
+                        406
+                    };
+                    let answer =
+                        Response::builder().status(status).body(Full::new(Bytes::from(body.to_string())));
+                    async move { answer }
                 });
                 let _ = hyper::server::conn::http1::Builder::new()
                     .serve_connection(TokioIo::new(stream), answer)
