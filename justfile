@@ -65,6 +65,7 @@ group-rounds rounds="20":
 
 # Kill servers, and a program that copies records in transactions, this number of times
 transaction-kills kills="20":
+    examples/python/run.sh --build
     cargo build --release
     THALWEG_TRANSACTION_KILLS={{kills}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- transactions::kills --nocapture
 

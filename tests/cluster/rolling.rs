@@ -162,6 +162,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
             for expected in ["coordinator 1 supports level", "coordinator 2 supports level"] {
                 assert!(refused.stderr.contains(expected), "{}", refused.stderr);
             }
+            transactions::are_refused(&cluster);
         }
     }
     assert_eq!(level(&cluster), before, "the level is unchanged");

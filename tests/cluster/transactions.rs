@@ -1,7 +1,9 @@
 //! Transactions, with the program as its users run it.
 
 mod bad_input;
+mod failover;
 mod full_disk;
 mod kills;
+mod observed;
 mod quick;
 mod takeover;

@@ -1,6 +1,6 @@
 //! `thalweg transaction`, and transactions of `produce` and `consume`.
 
-use crate::harness::{Dev, RunningCommand};
+use crate::harness::{Dev, RunningCommand, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -102,6 +102,19 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     assert!(producer.stderr_text().contains("aborted"));
     assert_eq!(committed(&dev, "t"), "");
     assert_eq!(json(&dev, &["transaction", "list", "--topic", "t"]), Value::Array(Vec::new()));
+}
+
+#[test]
+fn a_transaction_is_committed_after_its_time_while_the_input_waits() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    let bootstrap = dev.addr().to_string();
+    let args =
+        ["produce", "t", "--transactional-id", "a", "--transaction-ms", "50", "--bootstrap", &bootstrap];
+    let mut producer = RunningCommand::start(&args);
+    producer.write(b"x\n");
+    eventually("the record is committed", || (committed(&dev, "t") == "x\n").then_some(()));
+    assert!(producer.is_running());
 }
 
 /// An open transaction would hold back readers until its timeout.

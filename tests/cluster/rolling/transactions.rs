@@ -7,7 +7,7 @@ use tonic::Code;
 
 const TOPIC: &str = "transactions";
 
-/// All processes are upgraded, but not the cluster's feature level. A transactional id is refused by every broker,
+/// All brokers are upgraded, but not the cluster's feature level. A transactional id is refused by every broker,
 /// with an error that names the command that helps.
 pub fn are_refused(cluster: &Cluster) {
     run(async {

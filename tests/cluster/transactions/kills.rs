@@ -130,10 +130,10 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
     for round in 0..kills() {
         await_progress(&cluster, &mut program);
         let victim = match (round, random.below(8)) {
-            // A short run kills the program and a coordinator too.
-            (0, _) | (_, 0 | 1) => Victim::Program,
-            (1, _) | (_, 2 | 3) => Victim::Coordinator(random.choose(&cluster.coordinator_ids())),
-            (_, 4..=6) => Victim::Broker(random.choose(&cluster.broker_ids())),
+            // A short run kills the program, a coordinator and a broker.
+            (0, _) | (3.., 0 | 1) => Victim::Program,
+            (1, _) | (3.., 2 | 3) => Victim::Coordinator(random.choose(&cluster.coordinator_ids())),
+            (2, _) | (_, 4..=6) => Victim::Broker(random.choose(&cluster.broker_ids())),
             _ => Victim::Controller(random.choose(&cluster.controller_ids())),
         };
         let gone = Duration::from_millis(random.below(GONE_MS));

@@ -68,7 +68,8 @@ pub async fn list(
     }
 }
 
-/// Returns the transactional id whose coordinator will end a transaction that is open in a partition.
+/// Returns the transactional id whose coordinator will end a transaction that is open in a partition. Fails if that
+/// cannot be found out.
 pub async fn owner(
     admin: &Admin,
     transaction: &proto::PartitionTransaction,
@@ -78,7 +79,20 @@ pub async fn owner(
     let same = open.into_iter().find(|one| {
         (one.producer.producer_id, one.first_offset) == (transaction.producer_id, transaction.first_offset)
     });
-    Ok(same.and_then(|one| one.owner).map(|owner| owner.transactional_id))
+    same.map_or(Ok(None), Open::into_owner)
+}
+
+impl Open {
+    /// The transactional id; `None` only if the transaction is known to hang.
+    fn into_owner(self) -> Result<Option<String>, CliError> {
+        if self.owner.is_none() && !self.hangs {
+            let message = format!(
+                "it is not known whether the transaction hangs: {MAX_LISTED} or more transactions are open"
+            );
+            return Err(CliError::failed(message).with_hint("try again when fewer are open"));
+        }
+        Ok(self.owner.map(|owner| owner.transactional_id))
+    }
 }
 
 /// Finds the open transactions, and the transactional ids to which they belong.
@@ -207,6 +221,21 @@ fn as_json(one: &Open) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_transaction_that_a_cut_list_lacks_is_not_taken_for_a_hanging_one() {
+        let producer = proto::ProducerState::default;
+        let open = |hangs| Open {
+            topic: "t".into(),
+            partition: 0,
+            producer: producer(),
+            first_offset: 0,
+            owner: None,
+            hangs,
+        };
+        assert_eq!(open(true).into_owner().unwrap(), None);
+        assert!(open(false).into_owner().is_err());
+    }
 
     #[test]
     fn a_transaction_hangs_if_its_coordinator_has_finished_it() {
