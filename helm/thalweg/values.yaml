@@ -52,7 +52,8 @@ log:
   # -- Log level, or a filter such as "info,thalweg_log=debug".
   level: info
 
-# -- TLS encrypts all connections of clients and servers (docs/secure.md). The metrics port stays without TLS.
+# -- TLS encrypts all connections of clients and servers (docs/secure.md). The servers' metrics port accepts
+# connections with and without TLS, because probes cannot use it.
 tls:
   # -- off, permissive (connections with and without TLS), required or auto. auto: a new installation requires TLS,
   # and an existing release stays as it is. Change a running release from off to permissive, and then to required.

@@ -1,21 +1,40 @@
 //! Access control, as users turn it on and use it.
 
+mod answers;
+mod audit;
+mod authority;
 mod certificates;
+mod connections;
+mod frames;
+mod names;
 mod oidc;
+mod paths;
+mod resets;
+mod secrets;
+mod server_ports;
+mod warnings;
 
-use crate::harness::{Certificates, Cli, Dev, Output, RunningCommand, eventually, free_ports};
-use serde_json::{Value, json};
-use std::io::{Read, Write};
+use crate::harness::{Certificates, Cli, Dev, Output, RunningCommand, eventually};
+use serde_json::Value;
 use std::time::Duration;
 use tempfile::TempDir;
 
 const ADMIN_TOKEN: &str = "marked-secret-of-the-administrator";
 const PASSWORD: &str = "marked-password-of-alice";
 
+/// A request with a token.
+fn with_token<T>(token: &str, message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    request
+}
+
 /// A server that needs tokens, and the folder of the tokens.
 struct Secured {
     dev: Dev,
     tokens: TempDir,
+    /// The file of the CA, if the server needs TLS.
+    ca: Option<String>,
 }
 
 impl Secured {
@@ -28,7 +47,24 @@ impl Secured {
             ("THALWEG_ADMIN_TOKEN_FILE", admin.to_str().unwrap().to_owned()),
         ];
         variables.extend(more.iter().map(|(name, value)| (*name, (*value).to_owned())));
-        Secured { dev: Dev::start_with_variables(variables), tokens }
+        Secured { dev: Dev::start_with_variables(variables), tokens, ca: None }
+    }
+
+    /// The same for a server that also needs TLS.
+    fn start_with_tls(files: &Certificates) -> Secured {
+        let ca = files.path("ca.crt");
+        let secured = Secured::start(&[
+            ("THALWEG_TLS", "required"),
+            ("THALWEG_TLS_CA_FILE", &ca),
+            ("THALWEG_TLS_CERT_FILE", &files.path("localhost.crt")),
+            ("THALWEG_TLS_KEY_FILE", &files.path("localhost.key")),
+        ]);
+        Secured { ca: Some(ca), ..secured }
+    }
+
+    /// A command without a credential.
+    fn cli(&self, args: &[&str]) -> Cli {
+        self.dev.cli(args).args(self.ca.iter().flat_map(|ca| ["--tls-ca-file", ca]))
     }
 
     fn token_file(&self, user: &str) -> String {
@@ -37,7 +73,7 @@ impl Secured {
 
     /// A command of a user.
     fn by(&self, user: &str, args: &[&str]) -> Cli {
-        self.dev.cli(args).args(["--token-file", &self.token_file(user)])
+        self.cli(args).args(["--token-file", &self.token_file(user)])
     }
 
     /// Runs a command of the administrator.
@@ -234,60 +270,6 @@ fn people_log_in_with_a_password() {
     assert_eq!(log_in("third horse").code, 1);
 }
 
-/// Bug s15: secrets in logs and on open ports.
-#[test]
-fn s15_no_secret_is_logged() {
-    const WRONG_PASSWORD: &str = "marked-wrong-password";
-    const WRONG_TOKEN: &str = "marked-wrong-token";
-    let metrics = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let mut secured = Secured::start(&[("THALWEG_LOG_LEVEL", "trace"), ("THALWEG_METRICS_LISTEN", &metrics)]);
-    let (folder, password) = (secured.tokens.path().to_str().unwrap(), secured.token_file("password"));
-    std::fs::write(&password, PASSWORD).unwrap();
-    secured.admin(&["user", "create", "alice", "--password-file", &password]);
-    let log_in = ["login", "--user", "alice", "--password-file", &password];
-    let logged_in = secured.dev.cli(&log_in).env("XDG_CONFIG_HOME", folder).run().ok();
-    let login = std::fs::read_to_string(secured.tokens.path().join("thalweg/logins.json")).unwrap();
-    let login = login.split_once("thalweg_").unwrap().1.split('"').next().unwrap();
-    let login = login.rsplit('_').next().unwrap().to_owned();
-    secured.admin(&["topic", "create", "events"]);
-    let token = secured.user("writer");
-    secured.admin(&["acl", "add", "writer", "write", "events"]);
-    let written = secured.by("writer", &["produce", "events"]).input("one\n").run().ok();
-    let listed = secured.admin(&["token", "list"]);
-    std::fs::write(&password, WRONG_PASSWORD).unwrap();
-    let wrong_password = secured.dev.cli(&log_in).env("XDG_CONFIG_HOME", folder).run();
-    std::fs::write(secured.token_file("stranger"), WRONG_TOKEN).unwrap();
-    let wrong_token = secured.by("stranger", &["topic", "list"]).run();
-    secured.admin(&["token", "delete", &secured.token_id("writer")]);
-    let revoked_token = secured.by("writer", &["topic", "list"]).run();
-    assert_eq!((wrong_password.code, wrong_token.code, revoked_token.code), (1, 1, 1));
-    let mut scraped = String::new();
-    let mut stream = std::net::TcpStream::connect(&metrics).unwrap();
-    write!(stream, "GET /metrics HTTP/1.1\r\nHost: {metrics}\r\nConnection: close\r\n\r\n").unwrap();
-    stream.read_to_string(&mut scraped).unwrap();
-    assert!(scraped.contains("# TYPE thalweg_"), "{scraped}");
-    secured.dev.stop();
-    let log = [
-        scraped.into_bytes(),
-        wrong_password.stderr.into_bytes(),
-        wrong_token.stderr.into_bytes(),
-        revoked_token.stderr.into_bytes(),
-        secured.dev.log(),
-        written.stderr.into_bytes(),
-        listed.stdout,
-        logged_in.stdout,
-        logged_in.stderr.into_bytes(),
-    ];
-    let log = log.concat();
-    assert!(log.len() > 10_000, "the server logs at trace level");
-    let secret = token.rsplit('_').next().unwrap();
-    for secret in [ADMIN_TOKEN, secret, PASSWORD, &login, WRONG_PASSWORD, WRONG_TOKEN] {
-        assert!(!log.windows(secret.len()).any(|part| part == secret.as_bytes()), "{secret} is in the log");
-    }
-    let text = String::from_utf8_lossy(&log);
-    assert!(text.contains("thalweg_audit"), "changes are in the audit log");
-}
-
 #[test]
 fn a_user_with_a_quota_gets_everything_through() {
     let secured = Secured::start(&[]);
@@ -304,52 +286,6 @@ fn a_user_with_a_quota_gets_everything_through() {
     assert!(!secured.admin(&["quota", "list"]).text().contains("greedy"));
     let too_low = secured.by("admin", &["quota", "set", "greedy", "--bytes-in", "1KiB"]).run();
     assert!(too_low.stderr.contains("at least 65536 bytes"), "{}", too_low.stderr);
-}
-
-#[test]
-fn the_audit_log_tells_who_did_what_from_where_and_by_which_rule() {
-    let mut secured = Secured::start(&[("THALWEG_LOG_FORMAT", "json")]);
-    secured.admin(&["topic", "create", "events", "secrets"]);
-    let token = secured.user("billing");
-    secured.admin(&["acl", "add", "billing", "read,write", "events", "secrets"]);
-    secured.admin(&["acl", "add", "billing", "write", "secrets", "--deny"]);
-    secured.by("billing", &["produce", "events"]).input("one\n").run().ok();
-    assert_eq!(secured.by("billing", &["produce", "secrets"]).input("one\n").run().code, 1);
-    assert_eq!(secured.by("billing", &["token", "list"]).run().code, 1);
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let address = format!("http://{}", secured.dev.addr());
-        let channel = tonic::transport::Channel::from_shared(address).unwrap().connect().await.unwrap();
-        let mut client = thalweg_proto::v1::consumer_service_client::ConsumerServiceClient::new(channel);
-        let mut request = tonic::Request::new(crate::harness::fetch_request("events", 0, 0));
-        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
-        client.fetch(request).await.unwrap();
-    });
-    secured.dev.stop();
-
-    let log = String::from_utf8(secured.dev.log()).unwrap();
-    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let lines: Vec<_> = lines.filter(|line| line["target"] == "thalweg_audit").collect();
-    let (write, fetch) = ("/thalweg.v1.ProducerService/ProduceStream", "/thalweg.v1.ConsumerService/Fetch");
-    let expected = [
-        json!({"message": "stream opened", "principal": "user:billing", "path": write,
-            "rule": "every caller may open a stream"}),
-        json!({"message": "allowed", "principal": "user:billing", "path": write, "operation": "write",
-            "resource": "topic \"events\"", "rule": "allow user:billing write on topic \"events\""}),
-        json!({"message": "allowed", "principal": "user:billing", "path": fetch, "operation": "read",
-            "resource": "topic \"events\"", "rule": "allow user:billing read on topic \"events\""}),
-        json!({"message": "denied", "principal": "user:billing", "path": write, "operation": "write",
-            "resource": "topic \"secrets\"", "rule": "deny user:billing write on topic \"secrets\""}),
-        json!({"message": "denied", "principal": "user:billing", "operation": "describe",
-            "resource": "the cluster", "rule": "no rule allows it"}),
-        json!({"message": "change", "principal": "user:admin", "method": "create_token", "outcome": "ok",
-            "rights": "alter on the cluster (super user)"}),
-    ];
-    for fields in expected {
-        let has_all =
-            |line: &Value| fields.as_object().unwrap().iter().all(|(name, value)| line[name] == *value);
-        let is_logged = lines.iter().any(|line| has_all(line) && line["address"] == "127.0.0.1");
-        assert!(is_logged, "{fields} is not in {lines:#?}");
-    }
 }
 
 #[test]

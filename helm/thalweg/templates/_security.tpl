@@ -116,6 +116,10 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if $isServer -}}
 {{- $env = append $env (dict "name" "THALWEG_TLS_CERT_FILE" "value" "/etc/thalweg-tls/tls.crt") -}}
 {{- $env = append $env (dict "name" "THALWEG_TLS_KEY_FILE" "value" "/etc/thalweg-tls/tls.key") -}}
+{{- if .root.Values.metrics.enabled -}}
+{{- /* The probes of Kubernetes cannot use TLS. */ -}}
+{{- $env = append $env (dict "name" "THALWEG_METRICS_TLS" "value" "permissive") -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- if and (ne $security.access.mode "off") (has .kind (list "broker" "operator" "test")) -}}

@@ -67,8 +67,12 @@ impl BrokerConfig {
         if self.listen.ip().is_loopback() && self.internal_listen.ip().is_loopback() {
             return Vec::new();
         }
-        let unencrypted =
-            self.tls.is_none().then_some("connections are not encrypted; turn on TLS (docs/secure.md)");
+        let unencrypted = match &self.tls {
+            None => Some("connections are not encrypted; turn on TLS (docs/secure.md)"),
+            Some(tls) => (!tls.is_required()).then_some(
+                "TLS is permissive, so the ports between servers accept everyone; require TLS (docs/secure.md)",
+            ),
+        };
         let open = (self.access.mode != AccessMode::Required).then_some(
             "everyone who reaches the broker may read, change and delete everything; turn on access control \
              (docs/access-control.md)",

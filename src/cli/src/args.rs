@@ -16,7 +16,8 @@ mod transactions;
 mod users;
 
 pub use access::{
-    AclArgs, AclCommand, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers, TokenArgs, TokenCommand,
+    AccessArgs, AclArgs, AclCommand, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers, TokenArgs,
+    TokenCommand,
 };
 pub use admin::{BrokerCommand, ClusterArgs, ClusterCommand, FeaturesCommand, SetAsideCommand};
 pub use groups::{GroupArgs, GroupCommand, MemberArgs, ResetArgs, ResetTo, StateArg, TopicChoice};

@@ -20,6 +20,7 @@ mod routes;
 pub(crate) mod unread;
 mod windows;
 
+pub use addresses::OpenHandshake;
 pub use config::{
     DEFAULT_CONNECTION_AGE_GRACE, DEFAULT_CONNECTION_WINDOW, DEFAULT_DRAIN_DEADLINE,
     DEFAULT_HANDSHAKE_TIMEOUT, DEFAULT_KEEPALIVE_INTERVAL, DEFAULT_KEEPALIVE_TIMEOUT,

@@ -99,6 +99,11 @@ impl ServerTls {
         ServerTls { tls: tls.or_plaintext(), is_required: false, plaintext: Arc::default() }
     }
 
+    /// Whether connections without TLS are refused.
+    pub fn is_required(&self) -> bool {
+        self.is_required
+    }
+
     /// The certificates for connections to other servers.
     pub fn client(&self) -> Tls {
         self.tls.clone()

@@ -142,7 +142,7 @@ fn unusable_files_are_refused_and_named() {
 }
 
 #[tokio::test]
-async fn replaced_files_are_used_if_they_fit_together() {
+async fn s14_replaced_files_are_used_if_they_fit_together() {
     let (old, new) = (Ca::new(), Ca::new());
     let folder = Folder::new(&old);
     let server = folder.server();
@@ -227,7 +227,7 @@ async fn plaintext_is_used_only_if_it_is_allowed() {
 
 /// Bug s01: a client that called itself a replica disturbed replication.
 #[tokio::test]
-async fn the_certificate_of_a_client_does_not_open_the_ports_between_servers() {
+async fn s01_the_certificate_of_a_client_does_not_open_the_ports_between_servers() {
     let ca = Ca::new();
     let (folder, of_client) = (Folder::new(&ca), Folder::new(&ca));
     let (cert, key) = ca.sign_for(SystemTime::now() + DAY, vec![ExtendedKeyUsagePurpose::ClientAuth]);

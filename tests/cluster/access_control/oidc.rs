@@ -1,7 +1,7 @@
 //! Tokens of an OpenID Connect provider that the test runs.
 
 #[path = "../../../src/oidc/tests/server/mod.rs"]
-mod server;
+pub(super) mod server;
 
 use super::Secured;
 use crate::harness::{RunningCommand, eventually};

@@ -2,7 +2,14 @@
 
 use super::cli::Cli;
 use std::path::PathBuf;
+use std::time::Duration;
 use tempfile::TempDir;
+use thalweg_client::Tls;
+use thalweg_runtime::Dialer;
+use tonic::transport::{Channel, Endpoint};
+
+/// Time limit for a connection, even on a slow machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A folder with a CA, and with a server's certificate for this machine.
 pub struct Certificates(TempDir);
@@ -30,6 +37,19 @@ impl Certificates {
     pub fn path(&self, name: &str) -> String {
         let path: PathBuf = self.0.path().join(name);
         path.to_str().unwrap().to_owned()
+    }
+
+    /// Returns the settings of a client that trusts the CA, and shows the certificate with this name, if any.
+    pub fn tls(&self, shown: Option<&str>) -> Tls {
+        let file = |name: &str, ending: &str| PathBuf::from(self.path(&format!("{name}.{ending}")));
+        let identity = shown.map(|name| (file(name, "crt"), file(name, "key")));
+        Tls::of_client(Some(file("ca", "crt")), identity).unwrap()
+    }
+
+    /// Returns a connection of such a client to `host:port`. It opens at its first use.
+    pub fn channel(&self, address: &str, shown: Option<&str>) -> Channel {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
+        Dialer::tcp().with_tls(Some(self.tls(shown))).connect_lazy(endpoint, address, CONNECT_TIMEOUT)
     }
 
     /// Returns the variables of a server with this `--tls`.

@@ -126,6 +126,12 @@ impl Server {
         }
     }
 
+    /// Returns the value of a flag.
+    pub fn flag(&self, flag: &str) -> String {
+        let at = self.args.iter().position(|arg| arg == flag);
+        self.args[at.unwrap_or_else(|| panic!("{} has no {flag}", self.name)) + 1].clone()
+    }
+
     /// Replaces the value of a flag for the next start.
     pub fn set_flag(&mut self, flag: &str, value: &str) {
         match self.args.iter().position(|arg| arg == flag) {
@@ -203,6 +209,11 @@ impl Server {
     /// Returns the process id.
     pub fn pid(&self) -> u32 {
         self.running.as_ref().unwrap_or_else(|| panic!("{} does not run", self.name)).child.id()
+    }
+
+    /// Returns the whole log.
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.stderr).unwrap()).into_owned()
     }
 
     /// Returns the last part of standard error.

@@ -1,18 +1,21 @@
 //! The audit log: who logged in, who read, wrote and changed the cluster, and who was refused. Its lines have the target
 //! `thalweg_audit`.
 
+use super::request_text::shorten;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource};
 use thalweg_proto::ApiError;
+use thalweg_runtime::Shutdown;
 use tokio::time::Instant;
 
 /// Equal events within this time are one line.
 const REPEAT_TIME: Duration = Duration::from_secs(60);
-/// How many different refusals are remembered, and how many other events. Further ones are only counted.
+/// How many different events each table remembers. Further ones are only counted.
 const MAX_KINDS: usize = 4_096;
 /// The shortest time between two searches for old events in a full table.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
@@ -20,9 +23,28 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// Writes the audit log.
 #[derive(Debug, Default)]
 pub struct Audit {
+    /// The number of the last line that stands for equal events.
+    last_event: AtomicU64,
     refusals: Events,
     /// What was allowed is counted separately, so that a busy broker still logs refusals.
     uses: Events,
+    /// Changes that certainly had no effect.
+    refused_changes: Events,
+}
+
+/// A call that changes the cluster, and how it has ended.
+#[derive(Debug)]
+pub struct EndedChange<'a> {
+    /// The name of the method.
+    pub method: &'a str,
+    /// What the caller has asked for.
+    pub request: &'a str,
+    /// `ok`, `interrupted`, or the code of the error.
+    pub outcome: &'a str,
+    /// Whether the call has certainly changed nothing.
+    pub is_refused: bool,
+    /// The rights that the call has used, with their rules.
+    pub rights: &'a str,
 }
 
 /// Who makes a call, from where, and to which method.
@@ -53,6 +75,8 @@ struct Recent {
 
 #[derive(Debug)]
 struct Logged {
+    /// The number of the line.
+    event: u64,
     logged_at: Instant,
     /// How many followed the line in the log.
     repeated: u64,
@@ -61,6 +85,8 @@ struct Logged {
 /// What to log about an event.
 #[derive(Debug, PartialEq, Eq)]
 struct Repeats {
+    /// The number by which a later line `repeated` refers to this one.
+    event: u64,
     /// Equal events since the last line about them.
     repeated: u64,
     /// Other events that no line tells about.
@@ -76,7 +102,7 @@ impl Audit {
         resource: Resource<'_>,
         rule: impl FnOnce() -> String,
     ) {
-        if let Some(repeats) = self.uses.count((origin, operation, resource), Instant::now()) {
+        if let Some(repeats) = self.count(&self.uses, (origin, operation, resource)) {
             decided("allowed", origin, (operation, resource), &rule(), &repeats);
         }
     }
@@ -89,7 +115,7 @@ impl Audit {
         resource: Resource<'_>,
         rule: impl FnOnce() -> String,
     ) {
-        if let Some(repeats) = self.refusals.count((origin, operation, resource), Instant::now()) {
+        if let Some(repeats) = self.count(&self.refusals, (origin, operation, resource)) {
             decided("denied", origin, (operation, resource), &rule(), &repeats);
         }
     }
@@ -97,11 +123,11 @@ impl Audit {
     /// Logs that a credential is not valid.
     pub fn refused_credential(&self, address: Option<IpAddr>, why: &ApiError) {
         let key = (address, &why.message);
-        if let Some(Repeats { repeated, dropped }) = self.refusals.count(key, Instant::now()) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
             let address = text(address);
             tracing::info!(
                 target: "thalweg_audit",
-                address, why = why.message, repeated, dropped, "credential refused"
+                address, why = why.message, event, repeated, dropped, "credential refused"
             );
         }
     }
@@ -115,59 +141,123 @@ impl Audit {
             return;
         };
         let key = (principal, &address, "login");
-        if let Some(Repeats { repeated, dropped }) = self.refusals.count(key, Instant::now()) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
             let why = error.code.as_str();
-            tracing::info!(target: "thalweg_audit", principal, address, why, repeated, dropped, "login refused");
+            tracing::info!(target: "thalweg_audit", principal, address, why, event, repeated, dropped, "login refused");
         }
     }
 
-    /// Logs a call that changes the cluster: how it ended, and the rights that it used.
-    pub fn changed(
-        &self,
-        principal: Option<&Principal>,
-        address: Option<IpAddr>,
-        method: &str,
-        outcome: &str,
-        rights: &str,
-    ) {
+    /// Logs a call that changes the cluster. Each call that may have had an effect gets its own line.
+    pub fn changed(&self, principal: Option<&Principal>, address: Option<IpAddr>, change: &EndedChange<'_>) {
+        let EndedChange { method, request, outcome, is_refused, rights } = *change;
         let (principal, address) = (name(principal), text(address));
-        tracing::info!(target: "thalweg_audit", principal, address, method, outcome, rights, "change");
+        if !is_refused {
+            tracing::info!(target: "thalweg_audit", principal, address, method, request, outcome, rights, "change");
+            return;
+        }
+        let key = (principal, &address, method, request, outcome);
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refused_changes, key) {
+            let request = shorten(request);
+            tracing::info!(
+                target: "thalweg_audit",
+                principal, address, method, request, outcome, rights, event, repeated, dropped, "change"
+            );
+        }
     }
 
     /// Logs that a caller has opened a stream.
     pub fn opened(&self, origin: Origin<'_>, rule: &str) {
-        if let Some(Repeats { repeated, dropped }) = self.uses.count(origin, Instant::now()) {
+        if let Some(Repeats { event, repeated, dropped }) = self.count(&self.uses, origin) {
             let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
-            tracing::info!(target: "thalweg_audit", principal, address, path, rule, repeated, dropped, "stream opened");
+            tracing::info!(target: "thalweg_audit", principal, address, path, rule, event, repeated, dropped, "stream opened");
         }
+    }
+
+    /// Logs the counts of events that have stopped, so that no further line would tell them. Runs until `stopped`,
+    /// and then logs all counts.
+    pub async fn log_counts(&self, stopped: &Shutdown) {
+        loop {
+            tokio::select! {
+                biased;
+                () = stopped.triggered() => return self.log_counts_at(Instant::now() + REPEAT_TIME),
+                () = tokio::time::sleep(REPEAT_TIME) => self.log_counts_at(Instant::now()),
+            }
+        }
+    }
+
+    fn log_counts_at(&self, now: Instant) {
+        for events in [&self.refusals, &self.uses, &self.refused_changes] {
+            let (counts, dropped) = events.take_counts(now);
+            for (event, repeated) in counts {
+                tracing::info!(target: "thalweg_audit", event, repeated, "repeated");
+            }
+            if dropped > 0 {
+                tracing::info!(target: "thalweg_audit", dropped, "dropped");
+            }
+        }
+    }
+
+    fn count(&self, events: &Events, event: impl Hash) -> Option<Repeats> {
+        events.count(events.hasher.hash_one(event), Instant::now(), &self.last_event)
+    }
+}
+
+impl Drop for Audit {
+    /// Logs the counts of the calls that have ended after the broker began to stop.
+    fn drop(&mut self) {
+        self.log_counts_at(Instant::now() + REPEAT_TIME);
     }
 }
 
 impl Events {
-    /// Counts an event. `None` if an equal one was logged a short time ago.
-    fn count(&self, event: impl Hash, now: Instant) -> Option<Repeats> {
-        let key = self.hasher.hash_one(event);
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts the event with this hash. `None` if an equal one was logged a short time ago.
+    fn count(&self, key: u64, now: Instant, last_event: &AtomicU64) -> Option<Repeats> {
+        let mut recent = self.recent();
         if let Some(known) = recent.kinds.get_mut(&key) {
-            if now.duration_since(known.logged_at) < REPEAT_TIME {
+            if !known.is_old(now) {
                 known.repeated += 1;
                 return None;
             }
-            let repeated = std::mem::take(&mut known.repeated);
+            let (event, repeated) = (known.event, std::mem::take(&mut known.repeated));
             known.logged_at = now;
-            return Some(Repeats { repeated, dropped: std::mem::take(&mut recent.dropped) });
+            return Some(Repeats { event, repeated, dropped: std::mem::take(&mut recent.dropped) });
         }
         let may_sweep = recent.swept_at.is_none_or(|at| now.duration_since(at) >= SWEEP_PAUSE);
         if recent.kinds.len() >= MAX_KINDS && may_sweep {
             recent.swept_at = Some(now);
-            recent.kinds.retain(|_, known| now.duration_since(known.logged_at) < REPEAT_TIME);
+            recent.kinds.retain(|_, known| !known.is_old(now) || known.repeated > 0);
         }
         if recent.kinds.len() >= MAX_KINDS {
             recent.dropped += 1;
             return None;
         }
-        recent.kinds.insert(key, Logged { logged_at: now, repeated: 0 });
-        Some(Repeats { repeated: 0, dropped: std::mem::take(&mut recent.dropped) })
+        let event = last_event.fetch_add(1, Ordering::Relaxed) + 1;
+        recent.kinds.insert(key, Logged { event, logged_at: now, repeated: 0 });
+        Some(Repeats { event, repeated: 0, dropped: std::mem::take(&mut recent.dropped) })
+    }
+
+    /// Forgets the old events. Returns the numbers and counts of those that were repeated since their last line, and the
+    /// count of dropped events.
+    fn take_counts(&self, now: Instant) -> (Vec<(u64, u64)>, u64) {
+        let mut recent = self.recent();
+        let old = recent.kinds.extract_if(|_, known| known.is_old(now));
+        let mut counts: Vec<_> = old
+            .map(|(_, known)| (known.event, known.repeated))
+            .filter(|(_, repeated)| *repeated > 0)
+            .collect();
+        counts.sort_unstable();
+        (counts, std::mem::take(&mut recent.dropped))
+    }
+}
+
+impl Logged {
+    /// Whether an equal event would get a new line.
+    fn is_old(&self, now: Instant) -> bool {
+        now.duration_since(self.logged_at) >= REPEAT_TIME
     }
 }
 
@@ -177,12 +267,12 @@ fn decided(
     origin: Origin<'_>,
     (operation, resource): (Operation, Resource<'_>),
     rule: &str,
-    &Repeats { repeated, dropped }: &Repeats,
+    &Repeats { event, repeated, dropped }: &Repeats,
 ) {
     let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
     tracing::info!(
         target: "thalweg_audit",
-        principal, address, path, %operation, %resource, rule, repeated, dropped, "{decision}"
+        principal, address, path, %operation, %resource, rule, event, repeated, dropped, "{decision}"
     );
 }
 
@@ -200,26 +290,43 @@ mod tests {
 
     #[test]
     fn equal_refusals_are_one_line_a_minute() {
-        let (audit, now) = (Events::default(), Instant::now());
-        let count = |key: &str, seconds| audit.count(key, now + Duration::from_secs(seconds));
-        assert_eq!(count("a", 0), Some(Repeats { repeated: 0, dropped: 0 }));
-        assert_eq!(count("a", 1), None);
-        assert_eq!(count("a", 59), None);
-        assert_eq!(count("b", 59), Some(Repeats { repeated: 0, dropped: 0 }));
-        assert_eq!(count("a", 60), Some(Repeats { repeated: 2, dropped: 0 }));
-        assert_eq!(count("a", 61), None);
+        let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
+        let count = |key, seconds| events.count(key, now + Duration::from_secs(seconds), &last);
+        assert_eq!(count(7, 0), Some(Repeats { event: 1, repeated: 0, dropped: 0 }));
+        assert_eq!(count(7, 1), None);
+        assert_eq!(count(7, 59), None);
+        assert_eq!(count(8, 59), Some(Repeats { event: 2, repeated: 0, dropped: 0 }));
+        assert_eq!(count(7, 60), Some(Repeats { event: 1, repeated: 2, dropped: 0 }));
+        assert_eq!(count(7, 61), None);
+    }
+
+    #[test]
+    fn the_count_of_events_that_have_stopped_is_told_once() {
+        let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
+        for key in [7, 8, 8, 8] {
+            events.count(key, now, &last);
+        }
+        assert_eq!(events.take_counts(now + REPEAT_TIME / 2), (vec![], 0));
+        assert_eq!(events.take_counts(now + REPEAT_TIME), (vec![(2, 2)], 0));
+        assert_eq!(events.take_counts(now + REPEAT_TIME), (vec![], 0));
     }
 
     #[test]
     fn many_different_refusals_take_a_bounded_amount_of_memory() {
-        let (audit, now) = (Events::default(), Instant::now());
-        for n in 0..MAX_KINDS {
-            assert!(audit.count(n, now).is_some());
+        let (events, now, last) = (Events::default(), Instant::now(), AtomicU64::default());
+        let most = MAX_KINDS as u64;
+        for key in 0..most {
+            assert!(events.count(key, now, &last).is_some());
         }
-        assert_eq!(audit.count("one more", now), None);
-        assert_eq!(audit.recent.lock().unwrap().kinds.len(), MAX_KINDS);
+        assert_eq!(events.count(0, now, &last), None);
+        assert_eq!(events.count(most, now, &last), None);
+        assert_eq!(events.recent().kinds.len(), MAX_KINDS);
         let later = now + REPEAT_TIME;
-        assert_eq!(audit.count("later", later), Some(Repeats { repeated: 0, dropped: 1 }));
-        assert_eq!(audit.recent.lock().unwrap().kinds.len(), 1);
+        assert_eq!(
+            events.count(most, later, &last),
+            Some(Repeats { event: most + 1, repeated: 0, dropped: 1 })
+        );
+        assert_eq!(events.recent().kinds.len(), 2);
+        assert_eq!(events.take_counts(later), (vec![(1, 1)], 0), "making room loses no count");
     }
 }

@@ -46,11 +46,10 @@ impl<T> Guarded<T> {
 macro_rules! checked {
     ($self:ident.$method:ident($request:ident)) => {{
         let access = $self.access(&$request)?;
-        let change = $request.get_ref().is_change().then(|| access.begin_change(stringify!($method)));
-        let outcome = match $request.get_ref().check(&access) {
-            Ok(()) => $self.inner.$method($request).await,
-            Err(error) => Err(error.to_status()),
-        };
+        let asked = $request.get_ref();
+        asked.check(&access)?;
+        let change = if asked.is_change() { access.begin_change(stringify!($method), asked) } else { None };
+        let outcome = $self.inner.$method($request).await;
         if let Some(change) = change {
             change.end(outcome.as_ref().map(|_| ()));
         }

@@ -16,6 +16,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use thalweg_proto::ApiError;
+use thalweg_runtime::server::OpenHandshake;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -65,6 +66,9 @@ where
                     Ok(access) => access,
                     Err(error) => return Ok(error.to_status().into_http()),
                 };
+            if let Some(handshake) = request.extensions().get::<OpenHandshake>() {
+                handshake.end();
+            }
             let throttle = access.principal().map(|principal| Throttle::new(&control, principal));
             let method = Method::of(request.uri().path());
             if let Some(throttle) = &throttle

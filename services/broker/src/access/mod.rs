@@ -21,10 +21,12 @@ mod methods;
 mod pace;
 mod paced_body;
 mod passwords;
+mod request_text;
 mod requests;
 mod rights;
 mod subscribe;
 
+pub use audit::EndedChange;
 pub use authenticate::AccessControl;
 pub use config::{AccessConfig, AccessMode, SecretHash};
 pub use fetch_stream::check_assignments;

@@ -180,7 +180,8 @@ by_name! {
         topics(access, Read, self.partitions.iter().map(|partition| &partition.topic))
     };
 
-    LogoutRequest, true, |self, _access| Ok(());
+    // The handler notes a login that it ends. Other calls change nothing, and everyone can repeat them.
+    LogoutRequest, false, |self, _access| Ok(());
     CheckAccessRequest, false, |self, access| {
         let own = access.principal().map_or("", |principal| principal.as_str());
         match self.principal.as_str() {

@@ -1,8 +1,9 @@
 //! [`Access`]: the rights of one call.
 
-use super::audit::Origin;
+use super::audit::{EndedChange, Origin};
 use super::authenticate::{AccessControl, Credential};
 use super::pace::{Throttle, Use};
+use super::request_text::{AnyRequest, describe};
 use http::{Extensions, Uri};
 use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
@@ -15,6 +16,7 @@ use thalweg_core::access::{
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::{ApiError, v1};
+use tonic::Code;
 
 /// How many rights a stream remembers. A stream that uses more ends after each change of rules.
 const MAX_USED_RIGHTS: usize = 10_000;
@@ -120,8 +122,9 @@ impl Access {
     }
 
     /// Begins a call that changes the cluster. The audit log tells how it ends.
-    pub fn begin_change(&self, method: &'static str) -> Change {
-        Change { access: self.clone(), method, outcome: "interrupted".to_owned() }
+    pub fn begin_change(&self, method: &'static str, request: &dyn AnyRequest) -> Option<Change> {
+        let Access::Limited(caller) = self else { return None };
+        Some(Change { caller: Arc::clone(caller), method, request: describe(request), code: None })
     }
 
     /// Notes in the audit log that the caller has opened a stream.
@@ -166,30 +169,43 @@ impl Access {
 /// A call that changes the cluster. It is noted in the audit log when this is dropped, also if the client has gone away and
 /// nobody waits for the outcome.
 pub struct Change {
-    access: Access,
+    caller: Arc<Limited>,
     method: &'static str,
-    outcome: String,
+    request: String,
+    /// The call's status; `None` while it runs.
+    code: Option<Code>,
 }
 
 impl Change {
     /// The call has ended.
     pub fn end(mut self, outcome: Result<(), &tonic::Status>) {
-        self.outcome = match outcome {
-            Ok(()) => "ok".to_owned(),
-            Err(status) => format!("{:?}", status.code()),
-        };
+        self.code = Some(outcome.map_or_else(tonic::Status::code, |()| Code::Ok));
     }
 }
 
 impl Drop for Change {
     fn drop(&mut self) {
-        if let Access::Limited(limited) = &self.access {
-            let rights = limited.explain_used();
-            let audit = limited.control.audit();
-            audit.changed(limited.principal(), limited.address, self.method, &self.outcome, &rights);
-        }
+        let Change { caller, method, request, code } = self;
+        let outcome = match code {
+            None => "interrupted".to_owned(),
+            Some(Code::Ok) => "ok".to_owned(),
+            Some(code) => format!("{code:?}"),
+        };
+        let is_refused = code.is_some_and(|code| REFUSALS.contains(&code));
+        let rights = caller.explain_used();
+        let change = EndedChange { method, request, outcome: &outcome, is_refused, rights: &rights };
+        caller.control.audit().changed(caller.principal(), caller.address, &change);
     }
 }
+
+/// The statuses of a change that has had no effect. After others, such as a timeout, it may have one.
+const REFUSALS: [Code; 5] = [
+    Code::InvalidArgument,
+    Code::NotFound,
+    Code::AlreadyExists,
+    Code::FailedPrecondition,
+    Code::PermissionDenied,
+];
 
 /// What the audit log names in place of a rule if the caller needs none.
 const SUPER_USER: &str = "super user";

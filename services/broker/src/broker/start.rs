@@ -301,6 +301,8 @@ fn spawn_tasks(
             () = stopped.triggered() => {}
         }
     });
+    let (access, stopped) = (Arc::clone(&node.access), shutdown());
+    supervisor.spawn_critical("audit", async move { access.audit().log_counts(&stopped).await });
     supervisor.spawn_critical("saved-metadata", save_metadata(replicas(), shutdown()));
     supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));
     let logs = Arc::clone(node.engine.replicas.logs());

@@ -333,15 +333,24 @@ impl AccessService for AccessHandler {
         let until = self.0.until(deadline(&request));
         let access = Access::of(request.extensions());
         let is_open = |id: &TokenId| self.image().logins().any(|login| login.id == *id);
-        if let Some(id) = access.token_id().filter(|id| is_open(id))
-            && let Err(error) = self.change(&[AccessChange::RemoveToken(id.clone())], until).await
-        {
+        let answer = Response::new(v1::LogoutResponse {});
+        let Some(id) = access.token_id().filter(|id| is_open(id)) else { return Ok(answer) };
+        let noted = access.begin_change("logout", request.get_ref());
+        let mut outcome = self
+            .change(&[AccessChange::RemoveToken(id.clone())], until)
+            .await
+            .map(drop)
+            .map_err(Status::from);
+        if outcome.is_err() {
             // Another call can have ended the login in the meantime.
             self.0.wait_for_current_metadata().await;
-            if is_open(id) {
-                return Err(error.into());
+            if !is_open(id) {
+                outcome = Ok(());
             }
         }
-        Ok(Response::new(v1::LogoutResponse {}))
+        if let Some(noted) = noted {
+            noted.end(outcome.as_ref().copied());
+        }
+        outcome.map(|()| answer)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::access::change;
 use super::deadline;
-use crate::access::{AccessControl, SecretHash, wrong_password};
+use crate::access::{AccessControl, EndedChange, SecretHash, wrong_password};
 use crate::node::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -127,7 +127,14 @@ struct NotedChange<'a> {
 
 impl Drop for NotedChange<'_> {
     fn drop(&mut self) {
-        self.access.audit().changed(Some(self.user), self.from, "change_password", self.outcome, "");
+        let change = EndedChange {
+            method: "change_password",
+            request: "",
+            outcome: self.outcome,
+            is_refused: false,
+            rights: "",
+        };
+        self.access.audit().changed(Some(self.user), self.from, &change);
     }
 }
 

@@ -68,9 +68,10 @@ pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let max_message_bytes = node.config.limits.max_control_request_bytes();
     let budget = Arc::clone(&node.half_received);
     let control = Some(&node.access);
-    let builder = GrpcServer::builder("broker")
-        .config(node.config.server.clone())
-        .descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
+    let mut config = node.config.server.clone();
+    config.handshake_needs_credential = node.access.refuses();
+    let builder =
+        GrpcServer::builder("broker").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
     let group = Arc::new(group::Group(Arc::clone(node)));
     let groups = GroupServiceServer::new(Guarded::new(Arc::clone(&group), control))
         .max_decoding_message_size(max_message_bytes);

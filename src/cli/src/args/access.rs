@@ -58,6 +58,11 @@ pub enum AccessModeArg {
 }
 
 impl AccessArgs {
+    /// Whether calls without the necessary rights are refused.
+    pub fn is_required(&self) -> bool {
+        matches!(self.access_control, AccessModeArg::Required)
+    }
+
     /// The settings of a broker. Reads the administrator's token.
     pub fn config(&self) -> Result<AccessConfig, CliError> {
         let admin_token = self.admin_token_file.as_ref().map(|path| {

@@ -18,8 +18,8 @@ pub struct ConnectionLimitArgs {
     /// clients behind a proxy or a NAT have the same address. 0: no limit
     #[arg(long, env = "THALWEG_MAX_CONNECTIONS_PER_ADDRESS", value_name = "N", default_value_t = DEFAULT_MAX_CONNECTIONS_PER_ADDRESS)]
     pub max_connections_per_address: usize,
-    /// Maximum number of connections of one IP address that have not completed their TLS handshake. Further ones are
-    /// closed at once. 0: no limit
+    /// Maximum number of connections of one IP address that have not completed their TLS handshake or, if access
+    /// control is required, have not shown a valid credential. Further ones are closed at once. 0: no limit
     #[arg(long, env = "THALWEG_MAX_HANDSHAKES_PER_ADDRESS", value_name = "N", default_value_t = DEFAULT_MAX_HANDSHAKES_PER_ADDRESS)]
     pub max_handshakes_per_address: usize,
     /// Maximum number of calls that a client may have in progress on one connection. Clients hold further calls back

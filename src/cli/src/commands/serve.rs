@@ -13,7 +13,7 @@ pub use coordinator::run as coordinator;
 pub use dev::run as dev;
 pub use operator::run as operator;
 
-use crate::args::{OutputFormat, ServerArgs, TlsFileArgs, TlsMode};
+use crate::args::{AccessArgs, OutputFormat, ServerArgs, TlsFileArgs, TlsMode};
 use crate::error::CliError;
 use crate::output::print_line;
 use std::fmt::Display;
@@ -43,10 +43,11 @@ pub(super) struct Process {
 
 impl Process {
     /// Sets up logging, telemetry, the limit of open files and signal handling. `service` is the server's
-    /// name in exported telemetry, such as `thalweg-broker`.
+    /// name in exported telemetry, such as `thalweg-broker`. Only brokers have `access`.
     pub(super) fn begin(
         service: &'static str,
         args: &ServerArgs,
+        access: Option<&AccessArgs>,
         files: &TlsFileArgs,
         default_level: &str,
     ) -> Result<Process, CliError> {
@@ -70,10 +71,9 @@ impl Process {
         let certificates = encrypts_ops.then(|| read_certificates(files, &metrics)).transpose()?;
         let ops_tls = certificates.clone().and_then(|certificates| args.metrics_tls.of_server(certificates));
         let ops_tls = ops_tls.map(|tls| tls.metrics_port());
-        let filter_access = match args.tls {
-            TlsMode::Required => LogFilterAccess::ThisMachine,
-            TlsMode::Off | TlsMode::Permissive => LogFilterAccess::Everyone,
-        };
+        // The filter can turn off the audit log.
+        let is_secured = args.tls == TlsMode::Required || access.is_some_and(AccessArgs::is_required);
+        let filter_access = if is_secured { LogFilterAccess::ThisMachine } else { LogFilterAccess::Everyone };
         let ops = args
             .metrics_listen
             .as_ref()

@@ -6,7 +6,8 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::ServerConfig;
 use super::refusals::Limit;
@@ -34,7 +35,21 @@ struct Counts {
 pub(super) struct Admitted {
     /// `None` if nothing is counted.
     counted: Option<(Arc<Addresses>, IpAddr)>,
-    in_handshake: bool,
+    in_handshake: AtomicBool,
+}
+
+/// The handshake of a connection whose caller has not shown a credential yet. Requests have it as an extension if
+/// [`handshake_needs_credential`](ServerConfig::handshake_needs_credential) is set.
+#[derive(Clone, Debug)]
+pub struct OpenHandshake(Weak<Admitted>);
+
+impl OpenHandshake {
+    /// Records that a call on the connection had a valid credential.
+    pub fn end(&self) {
+        if let Some(admitted) = self.0.upgrade() {
+            admitted.end_handshake();
+        }
+    }
 }
 
 impl Addresses {
@@ -51,7 +66,7 @@ impl Addresses {
     pub(super) fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Result<Admitted, Limit> {
         let is_limited = self.max_connections > 0 || self.max_handshakes > 0;
         let Some(address) = address.filter(|_| is_limited) else {
-            return Ok(Admitted { counted: None, in_handshake: false });
+            return Ok(Admitted { counted: None, in_handshake: AtomicBool::new(false) });
         };
         // A socket for IPv4 and IPv6 shows IPv4 addresses in another form.
         let address = address.to_canonical();
@@ -69,7 +84,7 @@ impl Addresses {
         let counts = all.entry(address).or_default();
         counts.connections += 1;
         counts.handshakes += 1;
-        Ok(Admitted { counted: Some((Arc::clone(self), address)), in_handshake: true })
+        Ok(Admitted { counted: Some((Arc::clone(self), address)), in_handshake: AtomicBool::new(true) })
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<IpAddr, Counts>> {
@@ -79,10 +94,15 @@ impl Addresses {
 }
 
 impl Admitted {
+    /// The handshake, unless it is complete.
+    pub(super) fn open_handshake(self: &Arc<Self>) -> Option<OpenHandshake> {
+        self.in_handshake.load(Ordering::Relaxed).then(|| OpenHandshake(Arc::downgrade(self)))
+    }
+
     /// Records that the handshake is complete.
-    pub(super) fn end_handshake(&mut self) {
+    pub(super) fn end_handshake(&self) {
         if let Some((addresses, address)) = &self.counted
-            && std::mem::take(&mut self.in_handshake)
+            && self.in_handshake.swap(false, Ordering::Relaxed)
             && let Some(counts) = addresses.lock().get_mut(address)
         {
             counts.handshakes -= 1;
@@ -135,7 +155,7 @@ mod tests {
     #[test]
     fn a_connection_counts_as_a_handshake_until_the_handshake_ends() {
         let addresses = addresses(0, 1);
-        let mut first = addresses.admit(ip("10.0.0.1")).unwrap();
+        let first = addresses.admit(ip("10.0.0.1")).unwrap();
         assert_eq!(addresses.admit(ip("10.0.0.1")).unwrap_err(), Limit::Handshakes);
         first.end_handshake();
         // A second call changes nothing.
@@ -149,7 +169,7 @@ mod tests {
     #[test]
     fn an_address_is_forgotten_with_its_last_connection() {
         let addresses = addresses(1, 1);
-        let mut admitted = addresses.admit(ip("10.0.0.1")).unwrap();
+        let admitted = addresses.admit(ip("10.0.0.1")).unwrap();
         for _ in 0..3 {
             addresses.admit(ip("10.0.0.1")).unwrap_err();
         }

@@ -24,8 +24,9 @@ pub const DEFAULT_MAX_CONNECTIONS: usize = 10_000;
 /// The most open connections of one IP address. It is as high as the limit for all addresses, because many clients
 /// can share an address behind a proxy or a NAT.
 pub const DEFAULT_MAX_CONNECTIONS_PER_ADDRESS: usize = DEFAULT_MAX_CONNECTIONS;
-/// The most unfinished handshakes of one IP address. After a restart, all clients behind an address connect at once.
-pub const DEFAULT_MAX_HANDSHAKES_PER_ADDRESS: usize = DEFAULT_MAX_CONNECTIONS;
+/// The most unfinished handshakes of one IP address. It leaves most connections to other addresses. It is not lower,
+/// because after a restart all clients behind an address connect at once.
+pub const DEFAULT_MAX_HANDSHAKES_PER_ADDRESS: usize = DEFAULT_MAX_CONNECTIONS / 4;
 /// How long calls may continue after their connection has reached its maximum age.
 pub const DEFAULT_CONNECTION_AGE_GRACE: Duration = Duration::from_secs(30);
 /// The deadline of unary calls without their own: twice the usual timeout of clients.
@@ -78,6 +79,10 @@ pub struct ServerConfig {
     /// The most connections of one IP address on which the TLS handshake or HTTP/2's preface is not complete. Further
     /// ones are closed at once. 0 means no limit.
     pub max_handshakes_per_address: usize,
+    /// Whether a connection counts as an unfinished handshake until a service has seen a valid credential on it, and
+    /// has called [`OpenHandshake::end`](super::OpenHandshake::end). If that takes longer than `handshake_timeout`, the
+    /// client is asked to close the connection after its calls. Default false.
+    pub handshake_needs_credential: bool,
     /// The most handlers that run at once for one connection, until their response headers. Further calls
     /// wait, and the wait counts towards their deadline. With `None`, the default, only
     /// `max_concurrent_streams` applies, and calls that wait for data do not delay others.
@@ -121,6 +126,7 @@ impl Default for ServerConfig {
             max_connections: DEFAULT_MAX_CONNECTIONS,
             max_connections_per_address: DEFAULT_MAX_CONNECTIONS_PER_ADDRESS,
             max_handshakes_per_address: DEFAULT_MAX_HANDSHAKES_PER_ADDRESS,
+            handshake_needs_credential: false,
             concurrency_limit_per_connection: None,
             max_connection_age: None,
             max_connection_age_grace: DEFAULT_CONNECTION_AGE_GRACE,

@@ -72,7 +72,7 @@ pub(super) async fn serve(
     shared: Arc<Shared>,
     tls: Option<Arc<PortTls>>,
     connection: Connection,
-    mut admitted: Admitted,
+    admitted: Admitted,
     number: u64,
 ) {
     let Connection { io, local, remote } = connection;
@@ -104,12 +104,26 @@ pub(super) async fn serve(
         Err(_) => return tracing::debug!(?remote, "connection refused: no HTTP/2 preface in time"),
     };
 
-    admitted.end_handshake();
+    let admitted = Arc::new(admitted);
+    if !shared.config.handshake_needs_credential {
+        admitted.end_handshake();
+    }
 
     events.push(Box::pin(async {
         shared.drain.triggered().await;
         Event::Drain
     }));
+    if admitted.open_handshake().is_some() {
+        // Idle connections must not use up the handshakes of their address.
+        let (admitted, timeout) = (Arc::clone(&admitted), shared.config.handshake_timeout);
+        events.push(Box::pin(async move {
+            sleep(timeout).await;
+            match admitted.open_handshake() {
+                Some(_) => Event::Drain,
+                None => std::future::pending().await,
+            }
+        }));
+    }
     if refusal.is_some() {
         // The client must connect again to use a better certificate.
         events.push(Box::pin(async {
@@ -135,6 +149,7 @@ pub(super) async fn serve(
         inner: call_stack(&shared, remote, refusal.map_or_else(|| shared.routes.clone(), Routes::refusing)),
         info: TcpConnectInfo { local_addr: local, remote_addr: remote },
         peer,
+        admitted: Arc::clone(&admitted),
         connection: RequestConnection::default(),
         stall: shared.stall.clone(),
     });
@@ -243,6 +258,7 @@ struct ConnectionService<S> {
     inner: S,
     info: TcpConnectInfo,
     peer: Option<PeerName>,
+    admitted: Arc<Admitted>,
     connection: RequestConnection,
     stall: StallGuard,
 }
@@ -271,6 +287,9 @@ where
         request.extensions_mut().insert(self.connection.clone());
         if let Some(peer) = &self.peer {
             request.extensions_mut().insert(peer.clone());
+        }
+        if let Some(handshake) = self.admitted.open_handshake() {
+            request.extensions_mut().insert(handshake);
         }
         self.inner.call(request)
     }

@@ -53,7 +53,7 @@ impl Refusals {
                 tracing::warn!(
                     address,
                     total,
-                    "connection refused: its address has too many unfinished handshakes"
+                    "connection refused: its address has too many unfinished handshakes, or connections without a credential"
                 );
             }
             Limit::Headers => {

@@ -131,6 +131,20 @@ async fn unfinished_handshakes_of_one_address_are_limited() {
 }
 
 #[tokio::test]
+async fn an_idle_connection_without_a_credential_makes_room_after_a_time() {
+    let server = Server::start(ServerConfig {
+        max_handshakes_per_address: 1,
+        handshake_needs_credential: true,
+        handshake_timeout: Duration::from_secs(1),
+        ..ServerConfig::default()
+    });
+    let idle = server.connect().await;
+    unary(&idle, UNARY, None).await.unwrap();
+    assert_admitted_soon(&server).await;
+    drop(idle);
+}
+
+#[tokio::test]
 async fn a_call_with_large_headers_is_refused() {
     let server = Server::start(ServerConfig { max_header_list_size: 4_096, ..ServerConfig::default() });
     let channel = server.connect().await;

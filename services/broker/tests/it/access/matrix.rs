@@ -219,7 +219,8 @@ fn methods() -> BTreeSet<String> {
     methods.collect()
 }
 
-/// Bug s11: a path without its leading slash was routed, but matched no rule.
+/// Bug s11: an odd path was routed, but matched no rule. This client cannot send a path without its leading slash:
+/// `tests/cluster/access_control/paths.rs` does that.
 #[tokio::test]
 async fn s11_no_other_path_leads_to_a_method() {
     let cluster = start().await;

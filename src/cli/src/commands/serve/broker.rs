@@ -16,7 +16,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: BrokerArgs) -> Result<(), CliError> {
-    let process = Process::begin("thalweg-broker", &args.server, &global.tls, "info")?;
+    let process = Process::begin("thalweg-broker", &args.server, Some(&args.access), &global.tls, "info")?;
     let served = serve(&process, global, args).await;
     process.end().await;
     served

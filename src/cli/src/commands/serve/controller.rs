@@ -10,7 +10,7 @@ use thalweg_runtime::config::HostPort;
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: ControllerArgs) -> Result<(), CliError> {
-    let process = Process::begin("thalweg-controller", &args.server, &global.tls, "info")?;
+    let process = Process::begin("thalweg-controller", &args.server, None, &global.tls, "info")?;
     let served = serve(&process, global, args).await;
     process.end().await;
     served

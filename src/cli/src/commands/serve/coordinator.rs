@@ -12,7 +12,7 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: CoordinatorArgs) -> Result<(), CliError> {
-    let process = Process::begin("thalweg-coordinator", &args.server, &global.tls, "info")?;
+    let process = Process::begin("thalweg-coordinator", &args.server, None, &global.tls, "info")?;
     let served = serve(&process, global, args).await;
     process.end().await;
     served

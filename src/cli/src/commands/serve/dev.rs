@@ -129,7 +129,7 @@ struct Nodes {
 pub async fn run(global: &Global, args: DevArgs) -> Result<(), CliError> {
     // Damage is logged as an error, so the end of its repair must show too.
     let log_level = "warn,thalweg_audit=info,thalweg_log::log::damage=info";
-    let process = Process::begin("thalweg-dev", &args.server, &global.tls, log_level)?;
+    let process = Process::begin("thalweg-dev", &args.server, Some(&args.access), &global.tls, log_level)?;
     let served = serve(&process, global, args).await;
     process.end().await;
     served

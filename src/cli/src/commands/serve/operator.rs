@@ -18,7 +18,7 @@ pub async fn run(global: &Global, args: OperatorArgs) -> Result<(), CliError> {
         return crds(global.output);
     }
     let pace = pace(&args)?;
-    let process = Process::begin("thalweg-operator", &args.server, &global.tls, "info")?;
+    let process = Process::begin("thalweg-operator", &args.server, None, &global.tls, "info")?;
     let served = serve(&process, global, args, pace).await;
     process.end().await;
     served
