@@ -304,7 +304,7 @@ impl Warnings {
         if !self.idles && since.elapsed() >= IDLE_NOTICE_AFTER {
             eprintln!(
                 "idle: there are more members than partitions; this member gets partitions when another member leaves or partitions are added: \
-                 see thalweg topic list"
+                 see thalweg topic list. With access control, the right to read the topics may be gone: see thalweg acl check"
             );
             self.idles = true;
         }
