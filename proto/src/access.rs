@@ -250,9 +250,9 @@ fn array<const N: usize>(bytes: &[u8], field: &str) -> Result<[u8; N], ApiError>
     bytes.try_into().map_err(|_| ApiError::invalid(field, format!("{N} bytes")))
 }
 
-/// Checks the id of a token.
+/// Checks the id of a token. The error does not repeat the text, which can be a whole token with its secret.
 pub fn token_id(text: &str) -> Result<TokenId, ApiError> {
-    text.parse().map_err(|error| ApiError::invalid("id", format!("{text:?} is not valid: {error}")))
+    text.parse::<TokenId>().map_err(|error| ApiError::invalid("id", error.to_string()))
 }
 
 impl TryFrom<internal::AccessChange> for AccessChange {
@@ -353,5 +353,10 @@ mod tests {
         assert_eq!(field(v1::AccessRule { resource_type: 99, ..whole.clone() }), "resource_type");
         assert_eq!(field(v1::AccessRule { pattern_type: 99, ..whole.clone() }), "pattern_type");
         assert_eq!(field(v1::AccessRule { resource_name: String::new(), ..whole }), "resource_name");
+    }
+
+    #[test]
+    fn the_error_for_a_wrong_token_id_does_not_repeat_it() {
+        assert_eq!(token_id("marked-secret").unwrap_err().message.find("marked-secret"), None);
     }
 }

@@ -200,7 +200,7 @@ impl Ops {
             (&Method::GET, "/log-filter") => text_response(StatusCode::OK, self.log.filter()),
             (&Method::PUT, "/log-filter") if !self.filter_access.allows(remote) => text_response(
                 StatusCode::FORBIDDEN,
-                "with --tls required, only programs on this machine may change the log filter".to_owned(),
+                "this server is secured: only programs on its machine may change the log filter".to_owned(),
             ),
             (&Method::PUT, "/log-filter") => self.set_filter(request.into_body()).await,
             _ => text_response(
