@@ -29,6 +29,16 @@ pub struct ProducerSummary {
     pub transaction_first_offset: Option<Offset>,
 }
 
+/// Starts the sync and the replication of a marker when it is dropped. Any other append starts them too.
+#[derive(Debug)]
+pub struct MarkerHold(Arc<Partition>);
+
+impl Drop for MarkerHold {
+    fn drop(&mut self) {
+        self.0.appended();
+    }
+}
+
 /// Whether the coordinator must add the partition to the producer's transaction before a batch of that epoch
 /// is appended. `false` if the partition has an open transaction of that epoch.
 ///
@@ -80,7 +90,19 @@ pub fn append_marker(
     marker: &EndMarker,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    end(partition, role, |log| log.append_marker(marker, role.leader_epoch, now))
+    let ended = end(partition, role, |log| log.append_marker(marker, role.leader_epoch, now));
+    ended.map(|(write, _)| write)
+}
+
+/// Like [`append_marker`], for a marker that records follow at once. It is synced and replicated together with them, or
+/// when the [`MarkerHold`] is dropped. If it were synced alone, the records would wait for that sync before theirs begins.
+pub fn append_marker_before_records(
+    partition: &Arc<Partition>,
+    role: &Role,
+    marker: &EndMarker,
+    now: Moment,
+) -> Result<(Write, MarkerHold), ApiError> {
+    end(partition, role, |log| log.append_marker_before_records(marker, role.leader_epoch, now))
 }
 
 /// Aborts the transaction that `id` has had open in this partition since `first_offset`, without its
@@ -94,19 +116,19 @@ pub fn abort_open(
     first_offset: Offset,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    end(partition, role, |log| log.abort_transaction(id, first_offset, role.leader_epoch, now))
+    let ended = end(partition, role, |log| log.abort_transaction(id, first_offset, role.leader_epoch, now));
+    ended.map(|(write, _)| write)
 }
 
 fn end(
     partition: &Arc<Partition>,
     role: &Role,
     append: impl FnOnce(&Log) -> Result<Appended, AppendError>,
-) -> Result<Write, ApiError> {
+) -> Result<(Write, MarkerHold), ApiError> {
     check_isr(partition, role)?;
     let log = partition.log();
     let appended = append(log).map_err(|error| errors::of_append_on(&error, role.leader, &log.data_dir()))?;
-    partition.appended();
-    Ok(Write::new(partition, role, &appended))
+    Ok((Write::new(partition, role, &appended), MarkerHold(Arc::clone(partition))))
 }
 
 /// The producers that the partition remembers, ordered by id. At most `limit`; those with an open transaction

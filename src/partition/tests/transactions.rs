@@ -22,7 +22,9 @@ use thalweg_partition::replicas::{Partition, Role, Waiter};
 use thalweg_partition::storage::{SimStorage, Storage};
 use thalweg_partition::topic_settings::{TopicSettings, log_config};
 use thalweg_partition::trace::Tracing;
-use thalweg_partition::transaction::{abort_open, append_marker, must_join, producers};
+use thalweg_partition::transaction::{
+    abort_open, append_marker, append_marker_before_records, must_join, producers,
+};
 use thalweg_partition::{CommitMode, LogManager, LogManagerConfig, LogMode, ReadBound};
 use thalweg_proto::ApiError;
 
@@ -115,6 +117,39 @@ fn the_first_batch_needs_the_coordinators_consent() {
     assert!(leader.must_join(0) && leader.must_join(1));
     // Consent that came before the marker is outdated.
     assert_eq!(leader.write(0, 2, Acks::All, true).unwrap_err().code, ErrorCode::InvalidProducerEpoch);
+}
+
+#[test]
+fn a_marker_before_records_is_synced_with_them_or_when_none_come() {
+    let leader = Leader::new();
+    leader.write(0, 0, Acks::All, true).unwrap();
+    leader.manager.run_committers();
+    let append = |epoch| {
+        let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(epoch));
+        let marker =
+            EndMarker { producer_id, producer_epoch, outcome: Outcome::Commit, coordinator_epoch: 1 };
+        append_marker_before_records(&leader.partition, &leader.role, &marker, Moment::from(NOW)).unwrap()
+    };
+    let is_done = |marker: &Write| {
+        leader.manager.run_committers();
+        matches!(marker.progress(Acks::All), Progress::Done)
+    };
+    let (marker, _hold) = append(1);
+    assert!(!is_done(&marker));
+    leader.write(1, 0, Acks::All, true).unwrap();
+    assert!(is_done(&marker));
+
+    let (marker, hold) = append(2);
+    assert!(!is_done(&marker));
+    drop(hold);
+    assert!(is_done(&marker));
+
+    // The coordinator's own marker does not wait for the hold.
+    leader.write(2, 0, Acks::All, true).unwrap();
+    leader.manager.run_committers();
+    let (_, _hold) = append(3);
+    let repeated = leader.end(2, Outcome::Commit).unwrap();
+    assert!(repeated.duplicate && is_done(&repeated));
 }
 
 #[test]

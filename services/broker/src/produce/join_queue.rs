@@ -10,9 +10,10 @@
 //! Later requests for the same partition wait behind the first one, so that they are appended in order. Requests
 //! for other partitions do not wait.
 
+use super::weight;
 use crate::coordinator::Caller;
 use crate::node::Node;
-use crate::transaction::join::{Transaction, explain, join};
+use crate::transaction::join::{EarlyMarkers, Transaction, explain, join};
 use crate::transaction::join_span::JoinSpan;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -20,12 +21,13 @@ use futures_util::stream::FuturesUnordered;
 use opentelemetry::trace::SpanContext;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use thalweg_partition::append::Write;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
 /// With this many partitions, a call is sent even if the stream has more requests to read.
 const MAX_PARTITIONS_A_CALL: usize = 1_000;
+/// After this many bytes, reading the next request probably takes longer than a call.
+const LARGE_REQUESTS: usize = 64 << 10;
 
 /// A topic and a partition.
 pub type Key = (String, i32);
@@ -50,7 +52,7 @@ pub struct Waiting {
 pub enum Answered {
     /// These partitions have joined the transaction, or the coordinator has refused them. With the markers of the
     /// previous transaction that were appended.
-    Joined(Transaction, Vec<Key>, Result<Vec<Write>, ApiError>),
+    Joined(Transaction, Vec<Key>, Result<EarlyMarkers, ApiError>),
     /// Why the request with this number was refused.
     Explained(u64, ApiError),
 }
@@ -63,6 +65,10 @@ pub struct JoinQueue {
     // The partitions of the next call of each transaction, and when the first of their requests must be answered.
     next: BTreeMap<Transaction, (Vec<Key>, Instant)>,
     partitions: usize,
+    // The size of the first requests of these partitions.
+    bytes: usize,
+    // The transaction of the last call, and the number of partitions in all of its calls.
+    last: Option<(Transaction, usize)>,
     calls: FuturesUnordered<BoxFuture<'static, Answered>>,
 }
 
@@ -92,6 +98,7 @@ impl JoinQueue {
             keys.push(key);
             *earliest = until.min(*earliest);
             self.partitions += 1;
+            self.bytes += weight(&waiting.request);
         }
         queue.push_back(waiting);
     }
@@ -102,14 +109,29 @@ impl JoinQueue {
     }
 
     /// Whether the next call should not wait for more partitions.
+    ///
+    /// A transaction probably has as many partitions as the last one. They should be in one call, because only then does
+    /// the answer bring the markers of the last transaction.
     pub fn is_next_call_full(&self) -> bool {
-        self.partitions >= MAX_PARTITIONS_A_CALL
+        let is_complete = self.last.as_ref().is_some_and(|(_, partitions)| self.partitions >= *partitions);
+        self.partitions >= MAX_PARTITIONS_A_CALL || (is_complete && self.bytes >= LARGE_REQUESTS)
+    }
+
+    /// Takes the partitions of the next call of each transaction, and when it must be answered.
+    fn take_next_calls(&mut self) -> BTreeMap<Transaction, (Vec<Key>, Instant)> {
+        (self.partitions, self.bytes) = (0, 0);
+        for (transaction, (keys, _)) in &self.next {
+            match &mut self.last {
+                Some((last, partitions)) if last == transaction => *partitions += keys.len(),
+                last => *last = Some((transaction.clone(), keys.len())),
+            }
+        }
+        std::mem::take(&mut self.next)
     }
 
     /// Sends a call for all partitions that wait for one.
     pub fn send(&mut self, node: &Arc<Node>) {
-        self.partitions = 0;
-        for (transaction, (keys, until)) in std::mem::take(&mut self.next) {
+        for (transaction, (keys, until)) in self.take_next_calls() {
             let node = Arc::clone(node);
             let first = |key: &Key| self.by_partition.get(key).and_then(VecDeque::front);
             let span = |key: &Key| JoinSpan::begin(&node, first(key)?.caller.as_ref(), &key.0, key.1);
@@ -164,5 +186,42 @@ impl JoinQueue {
         let behind = self.by_partition.remove(&key).unwrap_or_default();
         self.push(waiting);
         self.by_partition.entry(key).or_default().extend(behind);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thalweg_core::transaction::TransactionalId;
+    use thalweg_core::{ProducerEpoch, ProducerId};
+
+    /// Adds the first request of a partition. Returns whether the call is sent at once.
+    fn push(queue: &mut JoinQueue, epoch: i16, partition: i32, bytes: usize) -> bool {
+        let payload = Some(v1::produce_request::Payload::RecordBatch(vec![0; bytes].into()));
+        let request = v1::ProduceRequest { partition: Some(partition), payload, ..Default::default() };
+        let id = TransactionalId::new("a").unwrap();
+        let transaction =
+            Transaction { id, producer_id: ProducerId(1), producer_epoch: ProducerEpoch(epoch) };
+        queue.push(Waiting { number: 0, request, transaction, caller: None, until: Instant::now() });
+        queue.is_next_call_full()
+    }
+
+    fn answer(queue: &mut JoinQueue) {
+        for key in queue.take_next_calls().into_values().flat_map(|(keys, _)| keys) {
+            while queue.pop(&key).is_some() {}
+        }
+    }
+
+    #[test]
+    fn a_call_for_large_requests_waits_only_for_as_many_partitions_as_the_last_transaction_had() {
+        let mut queue = JoinQueue::default();
+        assert!(!push(&mut queue, 0, 0, LARGE_REQUESTS), "nothing is known about the first transaction");
+        answer(&mut queue);
+        push(&mut queue, 0, 1, LARGE_REQUESTS);
+        answer(&mut queue);
+
+        assert_eq!([0, 1].map(|partition| push(&mut queue, 1, partition, LARGE_REQUESTS)), [false, true]);
+        answer(&mut queue);
+        assert_eq!([0, 1].map(|partition| push(&mut queue, 2, partition, 100)), [false, false]);
     }
 }

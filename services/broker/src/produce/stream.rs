@@ -286,12 +286,15 @@ where
 
     fn handle_answered(&mut self, answered: Answered) {
         let (transaction, keys, outcome) = match answered {
-            Answered::Joined(transaction, keys, outcome) => {
-                let outcome = outcome.map(|markers| self.commits.joined(&transaction, keys.len(), markers));
-                (transaction, keys, outcome)
-            }
+            Answered::Joined(transaction, keys, outcome) => (transaction, keys, outcome),
             Answered::Explained(number, error) => return self.finish(number, Err(error)),
         };
+        // The holds last until the records are appended.
+        let outcome = outcome.map(|markers| {
+            let (markers, holds): (_, Vec<_>) = markers.into_iter().unzip();
+            self.commits.joined(&transaction, keys.len(), markers);
+            holds
+        });
         for key in &keys {
             while let Some(waiting) = self.joins.pop(key) {
                 let has_joined = waiting.transaction == transaction;

@@ -74,13 +74,16 @@ async fn append(
     let client = Caller::of_broker(until);
     let (topic, partition) = (request.topic.clone(), request.partition.unwrap_or(-1));
     let joins = appender.must_join(node, &request).is_some();
+    let mut markers = Vec::new();
     if joins {
         let span = JoinSpan::begin(node, caller.as_ref(), &topic, partition);
         let joined = join(node, &client, &transaction, [(topic.as_str(), partition)]).await;
         span.into_iter().for_each(|span| span.end(&joined));
-        joined?;
+        markers = joined?;
     }
-    match appender.append(node, request, joins, caller, node.engine.clock.now()) {
+    let appended = appender.append(node, request, joins, caller, node.engine.clock.now());
+    drop(markers);
+    match appended {
         Err(error) => Err(explain(node, &client, &transaction, (&topic, partition), error).await),
         appended => appended,
     }

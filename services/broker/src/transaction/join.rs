@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_partition::append::Write;
+use thalweg_partition::transaction::MarkerHold;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
@@ -22,8 +23,12 @@ pub struct Transaction {
     pub producer_epoch: ProducerEpoch,
 }
 
+/// Markers of a producer's previous transaction, which a leader has appended before the records of the next one.
+pub type EarlyMarkers = Vec<(Write, MarkerHold)>;
+
 /// Adds these partitions to the transaction. Returns when that is durable, so that the coordinator ends the
-/// transaction there too. Returns the markers of the previous transaction that it has appended.
+/// transaction there too. Returns the markers of the previous transaction that it has appended. Keep them until the
+/// records are appended: both are then synced and replicated together.
 ///
 /// Errors: `CONCURRENT_TRANSACTIONS` if the previous transaction is not complete at the caller's deadline;
 /// `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT` or `TRANSACTION_ABORTED` if the transaction has ended.
@@ -32,7 +37,7 @@ pub async fn join(
     caller: &Caller,
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
-) -> Result<Vec<Write>, ApiError> {
+) -> Result<EarlyMarkers, ApiError> {
     let metadata_version = node.engine.metadata.image().version().get();
     let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();

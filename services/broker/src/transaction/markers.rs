@@ -16,6 +16,7 @@ use crate::produce::timed_out;
 use crate::produce::unary::wait_for_acks;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
@@ -23,7 +24,8 @@ use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{Moment, PartitionId, TopicName, TopicPartition};
 use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_partition::errors;
-use thalweg_partition::transaction::append_marker;
+use thalweg_partition::replicas::{Partition, Role};
+use thalweg_partition::transaction::{MarkerHold, append_marker, append_marker_before_records};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use tokio::time::Instant;
@@ -64,9 +66,8 @@ pub async fn write(
                         shards.entry(*partition).or_default().add(at, &marker);
                         Ok(None)
                     }
-                    Ok(end) => {
-                        append(node, &topic.topic, *partition, end).map(|write| Some((end.outcome, write)))
-                    }
+                    Ok(end) => append(node, &topic.topic, *partition, end, append_marker)
+                        .map(|write| Some((end.outcome, write))),
                 };
                 let appended = appended.map(|write| write.map(|(outcome, write)| (at, outcome, write)));
                 results.push(appended.map(|write| writes.extend(write)));
@@ -101,17 +102,17 @@ pub async fn write(
 }
 
 /// Writes the marker of a producer's last transaction to a partition that this broker leads, without waiting for the
-/// replicas.
+/// replicas. Drop the hold after the append of the records that follow.
 pub fn write_early(
     node: &Node,
     topic: &str,
     partition: i32,
     marker: &internal::TransactionMarker,
-) -> Result<Write, ApiError> {
+) -> Result<(Write, MarkerHold), ApiError> {
     let marker = parse(marker)?;
-    let write = append(node, topic, partition, &marker)?;
+    let (write, hold) = append(node, topic, partition, &marker, append_marker_before_records)?;
     count_marker(node, marker.outcome, &write);
-    Ok(write)
+    Ok((write, hold))
 }
 
 fn count_marker(node: &Node, outcome: Outcome, write: &Write) {
@@ -126,11 +127,18 @@ fn parse(marker: &internal::TransactionMarker) -> Result<EndMarker, ApiError> {
     Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: marker.coordinator_epoch })
 }
 
-fn append(node: &Node, topic: &str, partition: i32, marker: &EndMarker) -> Result<Write, ApiError> {
+/// Appends a marker with `how`, if this broker leads the partition.
+fn append<T>(
+    node: &Node,
+    topic: &str,
+    partition: i32,
+    marker: &EndMarker,
+    how: fn(&Arc<Partition>, &Role, &EndMarker, Moment) -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
     let found = node.engine.led_here(topic, partition)?;
     let role = found.leading().ok_or_else(|| node.engine.not_led_here(topic, partition))?;
     let now = Moment { wall: node.engine.clock.now(), steady: node.engine.clock.steady() };
-    append_marker(&found, &role, marker, now)
+    how(&found, &role, marker, now)
 }
 
 /// Waits until all writes are acknowledged. The writes proceed at the same time, so it takes as long as the slowest

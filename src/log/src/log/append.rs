@@ -81,7 +81,9 @@ impl Log {
                 duplicate: true,
             });
         }
-        self.write_as_leader(appender, &config, &stamped, None, now)?;
+        if self.write_as_leader(appender, &config, &stamped, None, now)? {
+            self.request_flush();
+        }
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         Ok(Appended { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
     }
@@ -109,8 +111,8 @@ impl Log {
         Ok(base)
     }
 
-    /// Writes a batch that was checked, and requests a sync if necessary. `marker` is the content of a
-    /// control batch.
+    /// Writes a batch that was checked. `marker` is the content of a control batch. Returns whether the caller must
+    /// request a sync.
     pub(super) fn write_as_leader(
         &self,
         mut appender: MutexGuard<'_, Appender>,
@@ -118,7 +120,7 @@ impl Log {
         batch: &StampedBatch<'_>,
         marker: Option<&EndMarker>,
         now: Timestamp,
-    ) -> Result<(), AppendError> {
+    ) -> Result<bool, AppendError> {
         let StampedBatch { header, bytes, batch } = batch;
         let incoming =
             Incoming { size: header.size() as u64, last_offset: header.last_offset(), written: now };
@@ -131,12 +133,7 @@ impl Log {
         segment.publish(std::iter::once(Scanned { header: *header, position }));
         self.tail.push(header, bytes, || batch.bytes().slice(HEADER_LEN..));
         self.appended(&mut appender, std::iter::once((header, marker.copied())), now, now);
-        let flush = self.wants_flush(&appender, config);
-        drop(appender);
-        if flush {
-            self.request_flush();
-        }
-        Ok(())
+        Ok(self.wants_flush(&appender, config))
     }
 
     /// Appends batches that a follower received from the leader of `epoch`. The batches are whole, have their

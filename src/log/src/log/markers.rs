@@ -9,6 +9,13 @@ use thalweg_core::batch::{Limits, ValidBatch};
 use thalweg_core::transaction::EndMarker;
 use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Timestamp};
 
+/// When the sync of a marker is requested.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Flush {
+    Now,
+    WithNextAppend,
+}
+
 impl Log {
     /// Appends a marker as the leader of the partition. In all other respects like [`Log::append_as_leader`].
     ///
@@ -21,7 +28,20 @@ impl Log {
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
-        self.append_checked_marker(epoch, now.into(), |producers| {
+        self.append_checked_marker(epoch, now.into(), Flush::Now, |producers| {
+            Ok((*marker, producers.check_marker(marker)?))
+        })
+    }
+
+    /// Like [`Log::append_marker`], but leaves the sync to the next append, so that one sync covers both. If no append
+    /// follows, call [`Log::request_flush`], unless the log has `write.caching`.
+    pub fn append_marker_before_records(
+        &self,
+        marker: &EndMarker,
+        epoch: LeaderEpoch,
+        now: impl Into<Moment>,
+    ) -> Result<Appended, AppendError> {
+        self.append_checked_marker(epoch, now.into(), Flush::WithNextAppend, |producers| {
             Ok((*marker, producers.check_marker(marker)?))
         })
     }
@@ -35,7 +55,7 @@ impl Log {
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
-        self.append_checked_marker(epoch, now.into(), |producers| {
+        self.append_checked_marker(epoch, now.into(), Flush::Now, |producers| {
             Ok((producers.abort_marker(id, first_offset)?, MarkerCheck::Append))
         })
     }
@@ -44,6 +64,7 @@ impl Log {
         &self,
         epoch: LeaderEpoch,
         now: Moment,
+        flush: Flush,
         check: impl FnOnce(&ProducerStates) -> Result<(EndMarker, MarkerCheck), SequenceError>,
     ) -> Result<Appended, AppendError> {
         let Moment { wall, steady: now } = now;
@@ -61,7 +82,11 @@ impl Log {
         let duplicate = check == MarkerCheck::Repeated;
         if !duplicate {
             let stamped = stamp(&batch, base, epoch, config.message_timestamp_type, wall);
-            self.write_as_leader(appender, &config, &stamped, Some(&marker), now)?;
+            let wants_flush = self.write_as_leader(appender, &config, &stamped, Some(&marker), now)?;
+            // With `write.caching`, this is the sync of `flush.messages`, which the caller does not know about.
+            if wants_flush && (flush == Flush::Now || config.write_caching) {
+                self.request_flush();
+            }
         }
         let log_append_time = Timestamp::NONE;
         Ok(Appended { base_offset: at, last_offset: at, log_append_time, log_start_offset, duplicate })
