@@ -83,6 +83,10 @@ pub enum AbortReason {
     /// A server refuses the transaction, for example because an operator has aborted it.
     #[error(transparent)]
     Refused(ClientError),
+    /// The last call of [`send_offsets`](crate::Transaction::send_offsets) was cancelled, so the transaction may lack
+    /// the offsets.
+    #[error("the sending of its offsets was cancelled")]
+    OffsetsCancelled,
 }
 
 fn list(partitions: &[TopicPartition]) -> String {
@@ -98,6 +102,7 @@ impl TransactionError {
             TransactionError::MustAbort(AbortReason::Offsets(error)) => error.code(),
             TransactionError::MustAbort(AbortReason::Lost(_)) => Some(ErrorCode::StaleMemberEpoch),
             TransactionError::MustAbort(AbortReason::Refused(error)) => error.code(),
+            TransactionError::MustAbort(AbortReason::OffsetsCancelled) => None,
             TransactionError::TimedOut { .. } => Some(ErrorCode::TransactionTimedOut),
             TransactionError::Fenced { .. } => Some(ErrorCode::ProducerFenced),
             TransactionError::Previous(error) => error.code(),
@@ -124,7 +129,7 @@ impl TransactionError {
             TransactionError::MustAbort(AbortReason::Refused(error)) => {
                 error.retriable() || is_about_this_transaction(error.code())
             }
-            TransactionError::MustAbort(AbortReason::Lost(_))
+            TransactionError::MustAbort(AbortReason::Lost(_) | AbortReason::OffsetsCancelled)
             | TransactionError::TimedOut { .. }
             | TransactionError::Undecided(_)
             | TransactionError::PreviousUndecided(_) => true,

@@ -114,7 +114,7 @@ pub struct Transaction<'a> {
     open: Open,
     /// Whether the application has sent anything, so that the servers may know the transaction.
     is_used: AtomicBool,
-    /// Why the transaction cannot be committed, if its offsets were refused.
+    /// Why the transaction cannot be committed, if its offsets were refused or not sent completely.
     failure: Option<TransactionError>,
     /// Whether the transaction was committed, once it has ended.
     ended: Option<bool>,
@@ -299,8 +299,8 @@ impl<'a> Transaction<'a> {
     /// commit the same offsets itself, so its
     /// [`enable_auto_commit`](crate::ConsumerConfig::enable_auto_commit) must be false.
     ///
-    /// Not cancel safe. If the future is dropped before it is ready, drop the transaction too. Otherwise it may be
-    /// committed without the offsets, and the records are processed again.
+    /// If the future is dropped before it is ready, the transaction cannot be committed until the call is repeated and
+    /// succeeds.
     pub fn send_offsets<'t>(
         &'t mut self,
         consumer: &Consumer,
@@ -323,11 +323,14 @@ impl<'a> Transaction<'a> {
         offsets: Result<OffsetsToSend, TransactionError>,
     ) -> Result<(), TransactionError> {
         self.check_open()?;
+        // Without the offsets, a commit would let the records be processed again. The failure stays if this is cancelled.
+        self.failure.get_or_insert(TransactionError::MustAbort(AbortReason::OffsetsCancelled));
         let outcome = match offsets {
             Ok(offsets) => self.send_all_offsets(offsets).await,
             Err(error) => Err(error),
         };
-        // Without the offsets, a commit would let the records be processed again.
+        self.failure
+            .take_if(|failure| matches!(failure, TransactionError::MustAbort(AbortReason::OffsetsCancelled)));
         outcome.inspect_err(|error| self.failure = Some(error.clone()))
     }
 

@@ -394,6 +394,28 @@ async fn offsets_count_with_the_transaction() {
 }
 
 #[tokio::test]
+async fn a_transaction_is_not_committed_if_the_sending_of_its_offsets_was_cancelled() {
+    let cluster = Cluster::start(2).await;
+    let client = cluster.client().await;
+    fill(&client, 5).await;
+    let (mut consumer, mut producer) = (consumer(&client), start(&cluster).await);
+    read(&mut consumer, 5).await;
+    let mut transaction = producer.begin().await.unwrap();
+    let result = ProducerRecord::new(TOPIC).partition(PartitionId(1)).value(b"result");
+    drop(transaction.send(result).await.unwrap());
+    assert!(futures_util::FutureExt::now_or_never(transaction.send_offsets(&consumer)).is_none());
+    for error in [transaction.commit().await.unwrap_err(), transaction.commit_and_begin().await.unwrap_err()]
+    {
+        assert!(matches!(error, TransactionError::MustAbort(AbortReason::OffsetsCancelled)), "{error}");
+        assert!(error.retriable());
+    }
+    transaction.send_offsets(&consumer).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(cluster.groups.lock().committed()[&0], 5);
+    assert_eq!(cluster.lock().logs[1].committed_values(), [b"result"]);
+}
+
+#[tokio::test]
 async fn without_committed_offsets_the_consumer_goes_back_to_where_it_began() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;
