@@ -181,6 +181,9 @@ struct Machine {
     /// Whether the log was closed or truncated. Then committed transactions may count as decided before the
     /// high watermark passes their markers.
     was_reloaded: bool,
+    /// The last committed record of each key that a compaction may have seen after a reload. Its commit marker may be
+    /// truncated later. The record still counts, because a coordinator then sends the same marker again.
+    last_at_cleaning: BTreeMap<u8, i64>,
 }
 
 impl Machine {
@@ -192,6 +195,7 @@ impl Machine {
             committed: Offset::ZERO,
             epoch: EPOCH,
             was_reloaded: false,
+            last_at_cleaning: BTreeMap::new(),
         }
     }
 
@@ -247,6 +251,17 @@ impl Machine {
         self.committed = self.committed.max(server.log.high_watermark());
     }
 
+    fn clean(&mut self) {
+        let log = &self.server().log;
+        if self.was_reloaded && log.config().cleanup_compact {
+            for (offset, key) in self.model.committed().range(..log.last_stable_offset().get()) {
+                let last = self.last_at_cleaning.entry(*key).or_default();
+                *last = (*last).max(*offset);
+            }
+        }
+        clean(&self.server().manager, self.now, 1 << 16);
+    }
+
     fn truncated(&mut self) {
         let end = self.server().log.log_end_offset();
         self.model.truncate(end.get());
@@ -267,7 +282,7 @@ impl Machine {
                 log.set_high_watermark(Offset(self.model.batch_end(to.get())));
                 self.committed = self.committed.max(log.high_watermark());
             }
-            Op::Clean => drop(clean(&self.server().manager, self.now, 1 << 16)),
+            Op::Clean => self.clean(),
             Op::Pass { hours } => self.now = self.now.saturating_add_millis(i64::from(*hours) * HOUR),
             Op::DeleteRecords { back } => {
                 let log = &self.server().log;
@@ -296,13 +311,16 @@ impl Machine {
         let log = &self.server().log;
         let (start, high_watermark) = (log.log_start_offset().get(), log.high_watermark().get());
         let stable = log.last_stable_offset().get();
-        let expected = |commits_count| {
-            let first = self.model.first_undecided(0, high_watermark, commits_count).unwrap_or(i64::MAX);
+        let expected = |decided, commits_count| {
+            let first = self.model.first_undecided(0, decided, commits_count).unwrap_or(i64::MAX);
             first.max(start).min(high_watermark)
         };
-        let least = expected(false);
+        let least = expected(high_watermark, false);
         if self.was_reloaded {
-            assert!((least..=expected(true)).contains(&stable), "{stable}, not from {least} on");
+            // The high watermark may be lower than before a crash. Compaction may already have removed an aborted
+            // transaction whose marker it had passed.
+            let decided = if log.config().cleanup_compact { self.committed.get() } else { high_watermark };
+            assert!((least..=expected(decided, true)).contains(&stable), "{stable}, not from {least} on");
         } else {
             assert_eq!(stable, least);
         }
@@ -335,6 +353,7 @@ impl Machine {
             // After a crash the stored cleaned offset may be lower than the end of the swapped segments.
             let may_be_gone =
                 is_replaced || (self.was_reloaded && log.config().cleanup_compact && last[key] > *offset);
+            let may_be_gone = may_be_gone || self.last_at_cleaning.get(key).is_some_and(|last| last > offset);
             assert!(found.contains(offset) || may_be_gone, "{offset} is missing");
         }
     }
@@ -385,6 +404,31 @@ fn run(config: LogConfig, ops: &[Op]) {
     assert_eq!(log.last_stable_offset(), log.log_end_offset());
 }
 
+#[test]
+fn an_aborted_transaction_that_compaction_has_removed_stays_invisible_after_a_crash() {
+    let write = |producer, records, size| Op::Write { producer, keys: vec![0; records], size };
+    let ops = [
+        write(None, 1, 1),
+        write(None, 1, 1),
+        write(None, 3, 48),
+        write(Some(0), 2, 117),
+        Op::Commit,
+        write(None, 1, 7),
+        // This stores a high watermark that is below the marker.
+        Op::Housekeeping,
+        Op::End { producer: 0, commit: false },
+        write(None, 3, 187),
+        Op::Commit,
+        Op::Clean,
+        Op::Restart { clean: false },
+    ];
+    run(compacted(), &ops);
+}
+
+fn compacted() -> LogConfig {
+    LogConfig { delete_retention_ms: 10 * HOUR, producer_id_expiration_ms: 100_000 * HOUR, ..compact() }
+}
+
 fn cases(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, max_shrink_iters: 500, failure_persistence: None, ..ProptestConfig::default() }
 }
@@ -401,11 +445,6 @@ proptest! {
     #![proptest_config(cases(100))]
     #[test]
     fn readers_of_a_compacted_log_get_what_the_model_says(ops in prop::collection::vec(op(), 1..100)) {
-        let config = LogConfig {
-            delete_retention_ms: 10 * HOUR,
-            producer_id_expiration_ms: 100_000 * HOUR,
-            ..compact()
-        };
-        run(config, &ops);
+        run(compacted(), &ops);
     }
 }
