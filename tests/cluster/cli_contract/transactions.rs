@@ -3,6 +3,9 @@
 use crate::harness::{Dev, RunningCommand, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
+use thalweg_core::batch::{BatchBuilder, ProducerStamp};
+use thalweg_core::compression::Compression;
+use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 const OPEN: &str = r#"{"partition":0,"offset":"#;
 
@@ -102,6 +105,39 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     assert!(producer.stderr_text().contains("aborted"));
     assert_eq!(committed(&dev, "t"), "");
     assert_eq!(json(&dev, &["transaction", "list", "--topic", "t"]), Value::Array(Vec::new()));
+}
+
+#[test]
+fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
+    let mut dev = Dev::start();
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    dev.cli(&["produce", "t"]).input("before\n").run().ok();
+    // The server cannot cause such a transaction, so its batch is written to the log directly.
+    dev.kill();
+    let path = dev.data_dir().join("logs/t-0/00000000000000000000.log");
+    let log = std::fs::read(&path).unwrap();
+    let mut builder = BatchBuilder::new(Compression::None, 100);
+    builder.append(Timestamp(1_700_000_000_000), None, Some(b"hangs"), &[]);
+    let batch = builder.finish(ProducerStamp {
+        producer_id: ProducerId(777_777),
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(0),
+        transactional: true,
+    });
+    // The offset and the leader epoch are not part of the checksum.
+    let batch = [&1_i64.to_be_bytes(), &batch[8..12], &log[12..16], &batch[16..]].concat();
+    std::fs::write(&path, [log, batch].concat()).unwrap();
+    dev.restart();
+    dev.cli(&["produce", "t", "--transactional-id", "a"]).input("after\n").run().ok();
+    assert_eq!(committed(&dev, "t"), "before\n");
+
+    let abort = "transaction abort --partition t:0 --producer-id 777777 --first-offset 1";
+    let listed = dev.cli(&["transaction", "list", "--topic", "t"]).run().ok().text();
+    assert!(listed.contains(abort), "{listed}");
+    let abort: Vec<&str> = abort.split(' ').collect();
+    dev.cli(&abort).run().ok();
+    eventually("readers get the later records", || (committed(&dev, "t") == "before\nafter\n").then_some(()));
+    dev.cli(&abort).run().refused(&["hint: "]);
 }
 
 #[test]

@@ -464,6 +464,41 @@ fn an_abort_marker_holds_readers_back_until_it_is_committed_also_after_a_restart
 }
 
 #[test]
+fn retention_deletes_the_start_of_open_transactions_and_their_ends_still_count() {
+    let by_size = LogConfig { retention_bytes: Some(3_000), ..small() };
+    let by_age = LogConfig { retention_ms: Some(DAY / 2), segment_ms: 7 * DAY, ..small() };
+    let restarts = [None, Some(true), Some(false)];
+    for (config, clean) in [by_size, by_age].iter().flat_map(|config| restarts.map(|clean| (config, clean))) {
+        let mut server = Server::new(config.clone());
+        let (epoch, later) = (server.epoch(), Timestamp(NOW.0 + DAY));
+        let mut kept = Vec::new();
+        for sequence in 0..60 {
+            let now = if sequence < 40 { NOW } else { later };
+            for id in [1, 2] {
+                let appended = server.log.append_as_leader(&in_transaction(id, 0, sequence, 1), epoch, now);
+                kept.extend(Some(appended.unwrap().base_offset.get()).filter(|_| id == 2));
+            }
+        }
+        server.commit();
+        assert!(server.log.apply_retention(later).unwrap() > 0);
+        if let Some(clean) = clean {
+            server = server.restart(clean);
+            server.log.set_high_watermark(server.log.log_end_offset());
+        }
+        let start = server.log.log_start_offset().get();
+        assert!(start > 0 && start < 110, "{start}");
+        assert_eq!(server.stable(), start, "both transactions are still open");
+        server.end(1, 0, Outcome::Abort).unwrap();
+        server.commit();
+        assert_eq!(committed(&server.log), [0; 0]);
+        server.end(2, 0, Outcome::Commit).unwrap();
+        server.commit();
+        kept.retain(|offset| *offset >= start);
+        assert_eq!(committed(&server.log), kept, "{clean:?}");
+    }
+}
+
+#[test]
 fn an_open_transaction_can_be_aborted_without_its_coordinator() {
     let server = Server::new(small());
     server.plain();

@@ -286,6 +286,32 @@ fn the_next_transaction_begins_in_the_same_partitions_without_a_write() {
 }
 
 #[test]
+fn t12_take_overs_raise_the_epoch_once_while_the_abort_cannot_be_written() {
+    for is_write_lost in [false, true] {
+        let mut server = Server::new();
+        let first = server.init("a");
+        server.join("a", first, 0).unwrap();
+        let take_over = || IdCall::Init(Init { named: None, timeout_ms: 60_000, fresh: ProducerId(9) });
+        for _ in 0..50 {
+            let call = server.send("a", take_over());
+            server.write();
+            server.pass(Duration::from_millis(10));
+            assert!(server.answer(call).is_none() && server.orders.is_empty(), "nothing is durable");
+            assert_eq!(server.state("a").producer.epoch.get(), first.epoch.get() + 1);
+            if is_write_lost {
+                server.restart();
+            }
+        }
+        if is_write_lost {
+            server.send("a", take_over());
+        }
+        server.settle();
+        let epochs: Vec<_> = server.orders.iter().map(|order| order.marker.producer_epoch.get()).collect();
+        assert_eq!(epochs, [first.epoch.get() + 1], "one abort");
+    }
+}
+
+#[test]
 fn an_open_transaction_times_out_also_after_a_takeover() {
     let mut server = Server::new();
     let first = server.init("a");
