@@ -83,7 +83,7 @@ pub enum AbortReason {
     /// A server refuses the transaction, for example because an operator has aborted it.
     #[error(transparent)]
     Refused(ClientError),
-    /// The last call of [`send_offsets`](crate::Transaction::send_offsets) was cancelled, so the transaction may lack
+    /// A call of [`send_offsets`](crate::Transaction::send_offsets) was cancelled, so the transaction may lack
     /// the offsets.
     #[error("the sending of its offsets was cancelled")]
     OffsetsCancelled,

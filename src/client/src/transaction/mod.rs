@@ -299,8 +299,7 @@ impl<'a> Transaction<'a> {
     /// commit the same offsets itself, so its
     /// [`enable_auto_commit`](crate::ConsumerConfig::enable_auto_commit) must be false.
     ///
-    /// If the future is dropped before it is ready, the transaction cannot be committed until the call is repeated and
-    /// succeeds.
+    /// If the future is dropped before it is ready, the transaction cannot be committed any more.
     pub fn send_offsets<'t>(
         &'t mut self,
         consumer: &Consumer,
@@ -318,20 +317,23 @@ impl<'a> Transaction<'a> {
         self.add_offsets(consumer.chosen_offsets_to_send(offsets))
     }
 
-    async fn add_offsets(
-        &mut self,
+    /// Not an `async fn`: the failure must also be set if the future is dropped before its first poll.
+    fn add_offsets<'t>(
+        &'t mut self,
         offsets: Result<OffsetsToSend, TransactionError>,
-    ) -> Result<(), TransactionError> {
-        self.check_open()?;
-        // Without the offsets, a commit would let the records be processed again. The failure stays if this is cancelled.
-        self.failure.get_or_insert(TransactionError::MustAbort(AbortReason::OffsetsCancelled));
-        let outcome = match offsets {
-            Ok(offsets) => self.send_all_offsets(offsets).await,
-            Err(error) => Err(error),
-        };
-        self.failure
-            .take_if(|failure| matches!(failure, TransactionError::MustAbort(AbortReason::OffsetsCancelled)));
-        outcome.inspect_err(|error| self.failure = Some(error.clone()))
+    ) -> impl Future<Output = Result<(), TransactionError>> + Send + use<'t, 'a> {
+        // Without the offsets, a commit would let the records be processed again.
+        let cancelled = TransactionError::MustAbort(AbortReason::OffsetsCancelled);
+        let earlier = self.check_open().map(|()| self.failure.replace(cancelled));
+        async move {
+            let earlier = earlier?;
+            let outcome = match offsets {
+                Ok(offsets) => self.send_all_offsets(offsets).await,
+                Err(error) => Err(error),
+            };
+            self.failure = outcome.clone().err().or(earlier);
+            outcome
+        }
     }
 
     async fn send_all_offsets(&mut self, offsets: OffsetsToSend) -> Result<(), TransactionError> {

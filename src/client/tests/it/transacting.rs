@@ -399,16 +399,30 @@ async fn a_transaction_is_not_committed_if_the_sending_of_its_offsets_was_cancel
     let client = cluster.client().await;
     fill(&client, 5).await;
     let (mut consumer, mut producer) = (consumer(&client), start(&cluster).await);
+    let result = ProducerRecord::new(TOPIC).partition(PartitionId(1)).value(b"result");
+    for is_polled in [false, true] {
+        read(&mut consumer, 5).await;
+        let mut transaction = producer.begin().await.unwrap();
+        drop(transaction.send(result).await.unwrap());
+        let sending = transaction.send_offsets(&consumer);
+        match is_polled {
+            true => assert!(futures_util::FutureExt::now_or_never(sending).is_none()),
+            false => drop(sending),
+        }
+        // Other offsets do not replace them.
+        transaction.send_chosen_offsets(&consumer, []).await.unwrap();
+        for error in
+            [transaction.commit().await.unwrap_err(), transaction.commit_and_begin().await.unwrap_err()]
+        {
+            assert!(matches!(error, TransactionError::MustAbort(AbortReason::OffsetsCancelled)), "{error}");
+            assert!(error.retriable());
+        }
+        transaction.abort().await.unwrap();
+        consumer.seek_to_committed();
+    }
     read(&mut consumer, 5).await;
     let mut transaction = producer.begin().await.unwrap();
-    let result = ProducerRecord::new(TOPIC).partition(PartitionId(1)).value(b"result");
     drop(transaction.send(result).await.unwrap());
-    assert!(futures_util::FutureExt::now_or_never(transaction.send_offsets(&consumer)).is_none());
-    for error in [transaction.commit().await.unwrap_err(), transaction.commit_and_begin().await.unwrap_err()]
-    {
-        assert!(matches!(error, TransactionError::MustAbort(AbortReason::OffsetsCancelled)), "{error}");
-        assert!(error.retriable());
-    }
     transaction.send_offsets(&consumer).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(cluster.groups.lock().committed()[&0], 5);
