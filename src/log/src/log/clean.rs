@@ -156,6 +156,9 @@ impl Log {
         if !config.cleanup_compact || !self.may_clean(generation) {
             return Ok(None);
         }
+        if self.undecided.may_lack_commits(self.high_watermark()) {
+            return Ok(None);
+        }
         let (segments, unsynced) = {
             let appender = self.appender();
             (self.segments(), appender.unsynced.first().map(|segment| segment.base()))

@@ -227,6 +227,8 @@ fn assemble(
     let cleaned = cleaned.filter(|cleaned| *cleaned <= end).map_or(super::clean::NEVER_CLEANED, Offset::get);
     let was_compacted = config.cleanup_compact;
     let epochs_unwritten = appender.epochs.unwritten_from().map_or(i64::MAX, Offset::get);
+    let undecided = Undecided::new(appender.producers.first_undecided_offset(), uncommitted);
+    undecided.note_restored(&appender.producers, end);
     let log = Arc::new_cyclic(|me| Log {
         me: me.clone(),
         location,
@@ -236,7 +238,7 @@ fn assemble(
         memory,
         config: RwLock::new(Arc::new(config)),
         segments: RwLock::new(Arc::new(SegmentList::new(segments))),
-        undecided: Undecided::new(appender.producers.first_undecided_offset(), uncommitted),
+        undecided,
         appender: Mutex::new(appender),
         maintenance: Mutex::default(),
         detached: Mutex::default(),

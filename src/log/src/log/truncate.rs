@@ -254,6 +254,7 @@ impl Log {
             .map_err(StorageError::from)?;
         appender.producers = ProducerStates::new(offset);
         self.undecided.reset(None, &[]);
+        self.undecided.note_restored(&appender.producers, offset);
         self.undecided.aborts_written(self.undecided.unwritten_abort());
         tracing::info!(partition = %self.topic_partition(), start = %offset, "log emptied");
         Ok(offset)
@@ -308,6 +309,7 @@ impl Log {
         let (segments, high_watermark) = (self.segments(), self.high_watermark());
         let restored = producers::restore(&self.location, &segments, end, high_watermark, appender.now)?;
         appender.producers = restored.producers;
+        self.undecided.note_restored(&appender.producers, end);
         self.undecided.reset(appender.producers.first_undecided_offset(), &restored.uncommitted);
         Ok(())
     }

@@ -5,12 +5,13 @@
 //!                   └─ the last stable offset is not above its first offset ─┘
 //! ```
 //! After a restart or a truncation, a transaction that was committed before the newest producer snapshot
-//! counts as decided, whether or not its marker is below the high watermark. This is safe: a coordinator
-//! never changes the result of a transaction after it has sent the first marker. An aborted transaction stays
+//! counts as decided, whether or not its marker is below the high watermark. This is safe for readers: a coordinator
+//! never changes the result of a transaction after it has sent the first marker. Compaction waits for these markers,
+//! because it would remove older values that readers need if a marker is truncated. An aborted transaction stays
 //! undecided until the high watermark passes its marker, because an operator can abort one without the
 //! coordinator, and that marker may be lost. The index of aborted transactions identifies them.
 
-use crate::producer_state::EndedTransaction;
+use crate::producer_state::{EndedTransaction, ProducerStates};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,8 @@ pub(super) struct Undecided {
     state: Mutex<State>,
     /// The first abort marker that is not in the index file of its segment. [`NONE`] if all are.
     unwritten_abort: AtomicI64,
+    /// Commit markers below this offset may be unknown here.
+    unknown_commits_end: AtomicI64,
 }
 
 #[derive(Debug)]
@@ -58,6 +61,7 @@ impl Undecided {
             first: AtomicI64::new(0),
             state: Mutex::new(State { open: NONE, ended: BTreeMap::new() }),
             unwritten_abort: AtomicI64::new(NONE.get()),
+            unknown_commits_end: AtomicI64::new(0),
         };
         undecided.update(open, ended, Offset::ZERO);
         undecided
@@ -67,6 +71,18 @@ impl Undecided {
     pub fn reset(&self, open: Option<Offset>, ended: &[EndedTransaction]) {
         self.lock().ended.clear();
         self.update(open, ended, Offset::ZERO);
+    }
+
+    /// Notes that the producers of a log that ends at `end` were read from a snapshot, which does not list the
+    /// transactions that ended before it.
+    pub fn note_restored(&self, producers: &ProducerStates, end: Offset) {
+        let has_markers = producers.iter().any(|producer| producer.coordinator_epoch >= 0);
+        self.unknown_commits_end.store(if has_markers { end.get() } else { 0 }, Ordering::Release);
+    }
+
+    /// Whether a transaction may count as decided although its marker is not below the high watermark.
+    pub fn may_lack_commits(&self, high_watermark: Offset) -> bool {
+        high_watermark.get() < self.unknown_commits_end.load(Ordering::Acquire)
     }
 
     /// Updates the state after an append. Call this before the new log end is published: the high watermark

@@ -181,9 +181,6 @@ struct Machine {
     /// Whether the log was closed or truncated. Then committed transactions may count as decided before the
     /// high watermark passes their markers.
     was_reloaded: bool,
-    /// The last committed record of each key that a compaction may have seen after a reload. Its commit marker may be
-    /// truncated later. The record still counts, because a coordinator then sends the same marker again.
-    last_at_cleaning: BTreeMap<u8, i64>,
 }
 
 impl Machine {
@@ -195,7 +192,6 @@ impl Machine {
             committed: Offset::ZERO,
             epoch: EPOCH,
             was_reloaded: false,
-            last_at_cleaning: BTreeMap::new(),
         }
     }
 
@@ -251,17 +247,6 @@ impl Machine {
         self.committed = self.committed.max(server.log.high_watermark());
     }
 
-    fn clean(&mut self) {
-        let log = &self.server().log;
-        if self.was_reloaded && log.config().cleanup_compact {
-            for (offset, key) in self.model.committed().range(..log.last_stable_offset().get()) {
-                let last = self.last_at_cleaning.entry(*key).or_default();
-                *last = (*last).max(*offset);
-            }
-        }
-        clean(&self.server().manager, self.now, 1 << 16);
-    }
-
     fn truncated(&mut self) {
         let end = self.server().log.log_end_offset();
         self.model.truncate(end.get());
@@ -282,7 +267,7 @@ impl Machine {
                 log.set_high_watermark(Offset(self.model.batch_end(to.get())));
                 self.committed = self.committed.max(log.high_watermark());
             }
-            Op::Clean => self.clean(),
+            Op::Clean => drop(clean(&self.server().manager, self.now, 1 << 16)),
             Op::Pass { hours } => self.now = self.now.saturating_add_millis(i64::from(*hours) * HOUR),
             Op::DeleteRecords { back } => {
                 let log = &self.server().log;
@@ -353,7 +338,6 @@ impl Machine {
             // After a crash the stored cleaned offset may be lower than the end of the swapped segments.
             let may_be_gone =
                 is_replaced || (self.was_reloaded && log.config().cleanup_compact && last[key] > *offset);
-            let may_be_gone = may_be_gone || self.last_at_cleaning.get(key).is_some_and(|last| last > offset);
             assert!(found.contains(offset) || may_be_gone, "{offset} is missing");
         }
     }
@@ -421,6 +405,28 @@ fn an_aborted_transaction_that_compaction_has_removed_stays_invisible_after_a_cr
         Op::Commit,
         Op::Clean,
         Op::Restart { clean: false },
+    ];
+    run(compacted(), &ops);
+}
+
+#[test]
+fn a_record_replaces_no_other_while_its_marker_can_be_truncated() {
+    let write = |producer, keys: &[u8], size| Op::Write { producer, keys: keys.to_vec(), size };
+    let ops = [
+        write(None, &[0, 0], 185),
+        write(None, &[0], 7),
+        write(None, &[0, 0], 50),
+        write(None, &[0], 1),
+        Op::End { producer: 0, commit: false },
+        Op::Commit,
+        write(Some(1), &[0], 102),
+        write(Some(0), &[0, 0], 193),
+        write(None, &[1, 1, 1], 1),
+        Op::End { producer: 1, commit: true },
+        Op::Restart { clean: true },
+        Op::RaiseHighWatermark { by: 1 },
+        Op::Clean,
+        Op::Truncate { back: 1 },
     ];
     run(compacted(), &ops);
 }
