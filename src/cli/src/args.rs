@@ -582,7 +582,7 @@ pub struct LogArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Print the contents of a .log, .index, .timeindex, .snapshot or leader-epoch-checkpoint file
+    /// Print the contents of a .log, .index, .timeindex, .txnindex, .snapshot or leader-epoch-checkpoint file
     #[command(after_help = "Examples:
   thalweg log dump thalweg-data/logs/events-0/00000000000000000000.log --records
   thalweg log dump thalweg-data/logs/events-0/00000000000000000000.log --verify   (exit code 1: damaged)")]

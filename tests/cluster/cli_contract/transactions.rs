@@ -94,7 +94,7 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     dev.cli(&args).run().refused(&["belongs to a", "hint: ", "thalweg transaction abort a"]);
 
     // An id without a transaction does not keep the others from being aborted.
-    let aborted = dev.cli(&["transaction", "abort", "none", "a"]).run().refused(&["hint: "]);
+    let aborted = dev.cli(&["transaction", "abort", "none", "a"]).run().refused(&["(none)", "hint: "]);
     assert_eq!(aborted.text(), "aborted the transaction of a\n");
     dev.cli(&["transaction", "abort", "a"]).run().ok();
     dev.cli(&["produce", "t", "--partition", "0", "--transactional-id", "b"]).input("").run().ok();
@@ -138,6 +138,15 @@ fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
     dev.cli(&abort).run().ok();
     eventually("readers get the later records", || (committed(&dev, "t") == "before\nafter\n").then_some(()));
     dev.cli(&abort).run().refused(&["hint: "]);
+
+    dev.stop();
+    let dump = |path: &std::path::Path| {
+        dev.cli(&["log", "dump", "--records", path.to_str().unwrap()]).run().ok().text()
+    };
+    let records = dump(&path);
+    assert!(records.contains("endTxnMarker: COMMIT") && records.contains("endTxnMarker: ABORT"), "{records}");
+    let aborted = dump(&path.with_extension("txnindex"));
+    assert!(aborted.contains("producerId: 777777 firstOffset: 1 lastOffset: "), "{aborted}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A partition's disk is full when its transaction is committed. The commit counts, and the partition catches up
 //! when it has space again.
 
+use super::observed::metric;
 use crate::harness::{Api, Cluster, Setup, SmallDisk, Transactional, committed_values, within};
 use std::time::Duration;
 use thalweg_proto::v1;
@@ -12,7 +13,7 @@ const MARKER: u64 = 70;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_marker_is_written_when_the_disk_has_space_again() {
-    let mut cluster = Cluster::start_with(Setup { coordinators: 2, ..Setup::default() });
+    let mut cluster = Cluster::start_with(Setup { coordinators: 2, metrics: true, ..Setup::default() });
     let api = cluster.api(1).await;
     cluster.create_topic("safe", 1, &[]);
     // This creates the topic with the state of transactions on the first three brokers.
@@ -48,6 +49,13 @@ async fn a_marker_is_written_when_the_disk_has_space_again() {
     };
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(open().await, "the marker cannot be written");
+    let coordinators = cluster.metrics().iter().filter(|(server, _)| server.starts_with("coordinator"));
+    let pending = || {
+        coordinators.clone().map(|(_, address)| metric(address, "thalweg_transactions_pending_markers", ""))
+    };
+    crate::harness::eventually("the metric counts the marker", || {
+        (pending().sum::<f64>() == 1.0).then_some(())
+    });
     disk.free();
     assert!(!committed_values(&api, "small", partition).await.is_empty());
     // The next transaction waits for the marker, and works.

@@ -29,7 +29,7 @@ fn run_transactions(runtime: &Runtime, dev: &Dev, outcomes: &[TransactionOutcome
 }
 
 /// The sum of the series of a metric whose labels contain this text.
-fn metric(address: &str, name: &str, label: &str) -> f64 {
+pub(super) fn metric(address: &str, name: &str, label: &str) -> f64 {
     let mut stream = std::net::TcpStream::connect(address).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let mut text = String::new();

@@ -174,7 +174,12 @@ async fn abort(global: &Global, admin: &Admin, args: AbortArgs) -> Result<(), Cl
 /// Converts an error, and adds a hint.
 fn refused(error: ClientError, id: Option<&str>) -> CliError {
     let code = error.code();
-    let failed = CliError::failed(error);
+    let failed = match id {
+        Some(id) if code == Some(ErrorCode::UnknownTransactionalId) => {
+            CliError::failed(error).with_detail(format_args!(" ({id})"))
+        }
+        _ => CliError::failed(error),
+    };
     match code.and_then(|code| hint(code, id)) {
         Some(hint) => failed.with_hint(hint),
         None => failed,
