@@ -16,7 +16,7 @@ use crate::flush_times::FlushTimes;
 use crate::forward::Peers;
 use crate::member_streams::MemberStreams;
 use crate::metadata::MetadataStore;
-use crate::node::Node;
+use crate::node::{Node, Parts};
 use crate::produce::fence::SeenLeases;
 use crate::producer_ids::ProducerIds;
 use crate::services;
@@ -237,7 +237,7 @@ fn new_node(
         answer_grace: config.intervals.answer_grace,
         shutdown,
     };
-    Arc::new(Node {
+    Arc::new(Node::new(Parts {
         in_flight: ByteBudget::new(config.limits.in_flight_bytes),
         half_received: ByteBudget::new(config.limits.half_received_bytes),
         half_received_internal: ByteBudget::new(config.limits.half_received_bytes),
@@ -256,7 +256,7 @@ fn new_node(
         controller,
         engine: Arc::new(engine),
         config,
-    })
+    }))
 }
 
 /// Starts the broker's background tasks.
