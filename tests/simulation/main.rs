@@ -36,9 +36,8 @@ use std::time::{Duration, Instant};
 use thalweg_core::planted::Bug;
 use tracing::level_filters::LevelFilter;
 
-/// The allocator of the released program. With that of the C library, a run takes longer.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+// The allocator of the released program. With that of the C library, a run takes longer.
+use thalweg_allocator as _;
 
 /// Seeds of the fixed set, which has at least two simulated hours and 600 faults.
 const SET: std::ops::RangeInclusive<u64> = 1..=24;

@@ -1,9 +1,7 @@
 //! The `thalweg` program for the tests: the same `main` and the same allocator as the released binary.
 
 use std::process::ExitCode;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use thalweg_allocator as _;
 
 fn main() -> ExitCode {
     thalweg::main()

@@ -5,25 +5,18 @@
 
 mod args;
 mod commands;
-mod error;
-mod exported;
-mod format;
-mod lines;
-mod logins;
-mod output;
-mod profiles;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
 mod released;
 mod settings;
-mod time;
 
 use args::{Cli, Command};
 use clap::FromArgMatches;
-use error::CliError;
 use settings::ParseError;
 use std::process::ExitCode;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
 use thalweg_runtime::telemetry::ServiceInfo;
 
@@ -37,7 +30,7 @@ pub fn main() -> ExitCode {
     };
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let (Command::Consume(args), Some(("consume", matches))) = (&mut cli.command, matches.subcommand())
-        && let Err(error) = args.resolve_start(&args::start_flags(matches))
+        && let Err(error) = args.resolve_start(&records::args::start_flags(matches))
     {
         return error.report();
     }
@@ -72,14 +65,14 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Coordinator(args) => commands::serve::coordinator(&global, args).await,
         Command::Operator(args) => commands::serve::operator(&global, args).await,
         Command::Topic(args) => commands::topic::run(&global, args).await,
-        Command::Produce(args) => traced("thalweg-produce", commands::produce::run(&global, args)).await,
-        Command::Consume(args) => traced("thalweg-consume", commands::consume::run(&global, *args)).await,
+        Command::Produce(args) => traced("thalweg-produce", records::produce(&global, args)).await,
+        Command::Consume(args) => traced("thalweg-consume", records::consume(&global, *args)).await,
         Command::Group(args) => commands::group::run(&global, args).await,
         Command::Transaction(args) => commands::transaction::run(&global, args).await,
         Command::Log(args) => commands::log::run(&global, args),
         Command::Cluster(args) => commands::cluster::run(&global, args).await,
         Command::Health(args) => commands::health::run(&global, args).await,
-        Command::Bench(args) => traced("thalweg-bench", commands::bench::run(&global, args)).await,
+        Command::Bench(args) => traced("thalweg-bench", records::bench(&global, args)).await,
         Command::Cert(args) => commands::cert::run(&global, args.command),
         Command::Profile(args) => commands::profile::run(&global, args),
         Command::Token(args) => commands::access::token(&global, args).await,

@@ -1,9 +1,7 @@
 //! The `thalweg` binary. All code is in the library crate.
 
 use std::process::ExitCode;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use thalweg_allocator as _;
 
 fn main() -> ExitCode {
     thalweg::main()

@@ -1,12 +1,13 @@
 //! Merges the settings file with the command line and the environment. Priority: flag, environment, file,
 //! default.
 
-use crate::args::{Cli, SETTINGS_FILE, TLS_FILES, WITH_SETTINGS_FILE};
-use crate::error::CliError;
-use crate::profiles::Profiles;
+use crate::args::{Cli, SETTINGS_FILE, WITH_SETTINGS_FILE};
 use clap::{Arg, ArgMatches, Command, CommandFactory};
 use std::ffi::OsString;
 use std::path::PathBuf;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::TLS_FILES;
+use thalweg_cli_base::profiles::Profiles;
 use thalweg_runtime::config::ConfigFile;
 
 /// Arguments that a settings file cannot contain.

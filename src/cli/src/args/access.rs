@@ -1,12 +1,12 @@
 //! Arguments of access control: the servers' flags, and the commands `token`, `acl`, `role` and `quota`.
 
-use crate::error::CliError;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
+use thalweg_cli_base::error::CliError;
 use thalweg_client::proto;
 use thalweg_core::access::{Operation, OperationError, Principal, ResourcePattern};
 use thalweg_oidc::{Provider, ProviderConfig};

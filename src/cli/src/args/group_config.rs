@@ -1,8 +1,8 @@
 //! Flags with the limits of consumer groups, for all commands that run coordinators.
 
-use crate::error::CliError;
 use clap::Args;
 use std::time::Duration;
+use thalweg_cli_base::error::CliError;
 use thalweg_coordinator::GroupConfig;
 use thalweg_core::group::heartbeat::MAX_MEMBERS;
 use thalweg_runtime::config::parse_duration;

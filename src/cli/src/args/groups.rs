@@ -1,11 +1,10 @@
-//! Arguments of consumer groups: the `group` command, and the flags that make `consume` a member of a group.
+//! Arguments of the `group` command.
 
-use super::millis;
-use crate::time::Moment;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use std::str::FromStr;
 use std::time::Duration;
+use thalweg_cli_base::time::Moment;
 use thalweg_runtime::config::parse_duration;
 
 #[derive(Debug, Args)]
@@ -161,67 +160,6 @@ pub enum StateArg {
     Reconciling,
     /// Every member has its assignment
     Stable,
-}
-
-/// Flags that make `consume` a member of a group.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "As a member of a consumer group")]
-pub struct MemberArgs {
-    /// Name of the consumer group. Its members share the partitions, and commit the records that they have
-    /// printed
-    #[arg(short, long, env = "THALWEG_GROUP", value_name = "G")]
-    pub group: Option<String>,
-    /// Read all topics whose full name matches this regular expression, including topics created later. Also
-    /// works without --group
-    #[arg(
-        long,
-        alias = "regex",
-        short_alias = 'r',
-        env = "THALWEG_PATTERN",
-        value_name = "RE",
-        conflicts_with = "topics"
-    )]
-    pub pattern: Option<String>,
-    /// Stable name for static membership, like Kafka's group.instance.id. A member that restarts under the
-    /// same name within its session timeout gets its partitions back, even after a crash. Until then, no
-    /// other member reads them
-    #[arg(long, env = "THALWEG_INSTANCE_ID", value_name = "I", requires = "group")]
-    pub instance_id: Option<String>,
-    /// Id of the member [default: a unique id]
-    #[arg(long, env = "THALWEG_MEMBER_ID", value_name = "M", requires = "group")]
-    pub member_id: Option<String>,
-    /// Rack or zone of the member. If assignments are equally good otherwise, the member gets partitions
-    /// whose leader is in the same rack
-    #[arg(long, env = "THALWEG_RACK", value_name = "RACK", requires = "group")]
-    pub rack: Option<String>,
-    /// How partitions are assigned to members: uniform, range or roundrobin. The group uses the assignor that
-    /// most members name
-    #[arg(long, env = "THALWEG_ASSIGNOR", value_name = "A", requires = "group")]
-    pub assignor: Option<String>,
-    /// Where to start in partitions without a committed offset [default: latest]
-    #[arg(long, env = "THALWEG_AUTO_OFFSET_RESET", value_enum, value_name = "WHERE", requires = "group")]
-    pub auto_offset_reset: Option<ResetTo>,
-    /// Milliseconds between two commits of the printed records
-    #[arg(long, env = "THALWEG_COMMIT_INTERVAL_MS", value_name = "MS", default_value_t = 1_000, value_parser = millis)]
-    pub commit_interval_ms: u64,
-    /// Milliseconds without a heartbeat after which the group removes this member [default: what the coordinators'
-    /// --group-session-timeout says]
-    #[arg(long, env = "THALWEG_SESSION_TIMEOUT_MS", value_name = "MS", value_parser = millis)]
-    pub session_timeout_ms: Option<u64>,
-    /// Milliseconds that printing may block before the group removes this member
-    #[arg(long, env = "THALWEG_MAX_POLL_INTERVAL_MS", value_name = "MS", default_value_t = 300_000, value_parser = millis)]
-    pub max_poll_interval_ms: u64,
-}
-
-/// Where a member starts in a partition without a committed offset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum ResetTo {
-    /// At the oldest record
-    Earliest,
-    /// At the end of the log: only new records
-    Latest,
-    /// Do not start: fail with an error
-    None,
 }
 
 #[cfg(test)]

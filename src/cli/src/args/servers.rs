@@ -1,7 +1,6 @@
 //! Arguments of the long-running commands `dev`, `controller`, `broker` and `coordinator`, and the flags that
 //! they share with `operator`. Each flag can also be set in a settings file.
 
-use super::OutputFormat;
 use super::access::AccessArgs;
 use super::admin::BrokerCommand;
 use super::cleaner::CleanerArgs;
@@ -14,6 +13,7 @@ use clap::builder::BoolishValueParser;
 use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_broker::config as broker;
+use thalweg_cli_base::global::OutputFormat;
 use thalweg_controller as controller;
 use thalweg_controller::Voter;
 use thalweg_core::TopicName;

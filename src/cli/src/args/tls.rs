@@ -1,29 +1,10 @@
-//! Arguments for encrypted connections, and of `thalweg cert`.
+//! Which connections a server accepts, and the arguments of `thalweg cert`.
 
-use crate::error::CliError;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use thalweg_runtime::ServerTls;
 use thalweg_tls::Tls;
-
-/// Clap's ids of the flags that both client commands and servers use. Servers accept them in a settings file.
-pub const TLS_FILES: [&str; 3] = ["tls_ca_file", "tls_cert_file", "tls_key_file"];
-
-/// The files for encrypted connections. Clap's ids of the fields are in [`TLS_FILES`].
-#[derive(Debug, Clone, Default, Args)]
-pub struct TlsFileArgs {
-    /// PEM file with the certificates of the CAs that sign the servers' certificates. Client commands then use TLS.
-    /// The file is read again when it changes
-    #[arg(long, global = true, env = "THALWEG_TLS_CA_FILE", value_name = "FILE", visible_alias = "tls-ca")]
-    pub tls_ca_file: Option<PathBuf>,
-    /// PEM file with the own certificate. Servers need one
-    #[arg(long, global = true, env = "THALWEG_TLS_CERT_FILE", value_name = "FILE")]
-    pub tls_cert_file: Option<PathBuf>,
-    /// PEM file with the private key of the own certificate
-    #[arg(long, global = true, env = "THALWEG_TLS_KEY_FILE", value_name = "FILE")]
-    pub tls_key_file: Option<PathBuf>,
-}
 
 /// Which connections a server accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -45,34 +26,6 @@ impl TlsMode {
             TlsMode::Required => Some(ServerTls::required(certificates)),
         }
     }
-}
-
-impl TlsFileArgs {
-    /// The certificates of a client. `None` if no file is set.
-    pub fn client(&self) -> Result<Option<Tls>, CliError> {
-        let loaded = match (&self.tls_ca_file, &self.tls_cert_file, &self.tls_key_file) {
-            (None, None, None) => return Ok(None),
-            (Some(ca), None, None) => Tls::new(ca),
-            (Some(ca), Some(cert), Some(key)) => Tls::with_certificate(ca, cert, key),
-            (None, ..) => return Err(missing("--tls-ca-file")),
-            (_, None, _) => return Err(missing("--tls-cert-file")),
-            (.., None) => return Err(missing("--tls-key-file")),
-        };
-        loaded.map(Some).map_err(CliError::usage)
-    }
-
-    /// The certificates of a server.
-    pub fn server(&self) -> Result<Tls, CliError> {
-        let ca = self.tls_ca_file.as_ref().ok_or_else(|| missing("--tls-ca-file"))?;
-        let cert = self.tls_cert_file.as_ref().ok_or_else(|| missing("--tls-cert-file"))?;
-        let key = self.tls_key_file.as_ref().ok_or_else(|| missing("--tls-key-file"))?;
-        Tls::of_server(ca, cert, key).map_err(CliError::usage)
-    }
-}
-
-fn missing(flag: &str) -> CliError {
-    CliError::usage(format_args!("{flag} is missing"))
-        .with_hint("create certificates for a first try with `thalweg cert`")
 }
 
 #[derive(Debug, Args)]

@@ -1,8 +1,8 @@
 //! Flags with the limits of transactions, for all commands that run coordinators.
 
-use crate::error::CliError;
 use clap::Args;
 use std::time::Duration;
+use thalweg_cli_base::error::CliError;
 use thalweg_coordinator::TransactionConfig;
 use thalweg_runtime::config::parse_duration;
 

@@ -1,14 +1,14 @@
 //! `thalweg token`, `acl`, `role` and `quota`: who may do what, and how much.
 
-use super::{connect, refused};
 use crate::args::{
-    AclArgs, AclCommand, Global, OutputFormat, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers,
-    TokenArgs, TokenCommand,
+    AclArgs, AclCommand, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers, TokenArgs, TokenCommand,
 };
-use crate::error::CliError;
-use crate::output::{print_json, print_line, print_lines, table};
-use crate::time::now;
 use serde_json::{Value, json};
+use thalweg_cli_base::connect::{connect, refused};
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_base::time::now;
 use thalweg_client::{ClientError, proto};
 use thalweg_core::Timestamp;
 use thalweg_core::access::AccessRule;

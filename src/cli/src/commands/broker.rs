@@ -1,12 +1,14 @@
 //! `thalweg broker list|drain|unregister`.
 
 use super::cluster::damaged_replicas;
-use super::{change, connect, refused};
-use crate::args::{BrokerCommand, Global, OutputFormat};
-use crate::error::CliError;
-use crate::output::{print_json, print_line, print_lines, table};
+use crate::args::BrokerCommand;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::connect::{connect, refused};
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::leader::change;
+use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, BrokerReport, ClientError, proto};
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::balance::StuckDrain;

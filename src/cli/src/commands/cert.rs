@@ -1,8 +1,6 @@
 //! `thalweg cert`: creates certificates for a cluster without a certificate authority of its own.
 
-use crate::args::{CertCommand, CertTarget, Global, OutputFormat};
-use crate::error::CliError;
-use crate::output::{print_json, print_line};
+use crate::args::{CertCommand, CertTarget};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -13,6 +11,9 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_tls::Tls;
 use thalweg_tls::tokio_rustls::rustls::RootCertStore;
 use thalweg_tls::tokio_rustls::rustls::pki_types::pem::PemObject;

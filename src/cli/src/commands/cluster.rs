@@ -4,12 +4,14 @@ mod features;
 mod set_aside;
 
 use super::broker::{known_json, state};
-use super::{change, connect, refused};
-use crate::args::{ClusterArgs, ClusterCommand, Global, OutputFormat};
-use crate::error::CliError;
-use crate::output::{print_json, print_line};
+use crate::args::{ClusterArgs, ClusterCommand};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::connect::{connect, refused};
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::leader::{change, have_leader};
+use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_client::{Admin, proto};
 
 /// How often the cluster's health is checked while waiting.
@@ -96,11 +98,6 @@ async fn health(global: &Global, admin: &Admin, wait: Duration) -> Result<(), Cl
         return Ok(());
     }
     Err(CliError::failed("the cluster is not healthy").with_hint("for details: thalweg cluster describe"))
-}
-
-/// Whether one of the controllers leads them.
-pub fn have_leader(cluster: &proto::DescribeClusterResponse) -> bool {
-    cluster.controllers.iter().any(|one| one.id == cluster.controller_leader_id && one.voter)
 }
 
 /// Returns the problems of the cluster, one sentence each.

@@ -3,11 +3,12 @@
 pub mod describe;
 mod offsets;
 
-use super::connect;
-use crate::args::{Global, GroupArgs, GroupCommand, OutputFormat, StateArg};
-use crate::error::CliError;
-use crate::output::{print_json, print_line, print_lines, table};
+use crate::args::{GroupArgs, GroupCommand, StateArg};
 use serde_json::{Value, json};
+use thalweg_cli_base::connect::connect;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 

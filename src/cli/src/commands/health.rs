@@ -1,14 +1,15 @@
 //! `thalweg health`: calls the standard gRPC health service of one server, as the health check of a container
 //! does.
 
-use crate::args::{Global, OutputFormat, millis};
-use crate::error::CliError;
-use crate::output::{print_json, print_line};
 use clap::Args;
 use serde_json::json;
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::output::{print_json, print_line};
+use thalweg_cli_base::values::millis;
 use thalweg_runtime::Dialer;
 use thalweg_runtime::config::HostPort;
 use thalweg_tls::Tls;
@@ -115,7 +116,7 @@ fn to_loopback(listen: HostPort) -> HostPort {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::TlsFileArgs;
+    use thalweg_cli_base::global::TlsFileArgs;
 
     #[test]
     fn unspecified_addresses_mean_this_machine() {

@@ -1,12 +1,12 @@
 //! Reads passwords from a file, or from the terminal without showing them.
 
 use crate::args::PasswordArgs;
-use crate::error::CliError;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use thalweg_cli_base::error::CliError;
 use thalweg_core::access::Principal;
 
 /// The longest line that is read, in bytes.

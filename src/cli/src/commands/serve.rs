@@ -13,13 +13,14 @@ pub use coordinator::run as coordinator;
 pub use dev::run as dev;
 pub use operator::run as operator;
 
-use crate::args::{AccessArgs, OutputFormat, ServerArgs, TlsFileArgs, TlsMode};
-use crate::error::CliError;
-use crate::output::print_line;
+use crate::args::{AccessArgs, ServerArgs, TlsMode};
 use std::fmt::Display;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use thalweg_broker::StartError as BrokerStart;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{OutputFormat, TlsFileArgs};
+use thalweg_cli_base::output::print_line;
 use thalweg_controller::StartError as ControllerStart;
 use thalweg_coordinator::StartError as CoordinatorStart;
 use thalweg_runtime::config::HostPort;

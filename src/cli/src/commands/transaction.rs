@@ -2,16 +2,15 @@
 
 mod partitions;
 
-use super::connect;
 use super::group::describe::short;
-use crate::args::{
-    AbortArgs, Global, OutputFormat, TransactionArgs, TransactionCommand, TransactionStateArg,
-};
-use crate::error::CliError;
-use crate::output::{print_json, print_line, print_lines, table};
-use crate::time::now;
+use crate::args::{AbortArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
 use serde_json::{Value, json};
 use std::time::Duration;
+use thalweg_cli_base::connect::connect;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_base::time::now;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::{ErrorCode, Timestamp};
 

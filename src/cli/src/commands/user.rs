@@ -2,15 +2,16 @@
 
 use super::access::{between, failed, say};
 use super::password::{Ask, password, password_of};
-use super::signals::stop_signal;
-use super::{client_config, connect, unconnected};
-use crate::args::{Global, LoginArgs, OutputFormat, PasswordArgs, UserArgs, UserCommand};
-use crate::error::CliError;
-use crate::logins::{Login, Logins};
-use crate::output::{print_json, print_line, print_lines, table};
-use crate::time::now;
+use crate::args::{LoginArgs, PasswordArgs, UserArgs, UserCommand};
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use thalweg_cli_base::connect::{client_config, connect, unconnected};
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat};
+use thalweg_cli_base::logins::{Login, Logins};
+use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_base::signals::stop_signal;
+use thalweg_cli_base::time::now;
 use thalweg_client::{Client, ClientError, Token, proto};
 use thalweg_core::access::Principal;
 use thalweg_core::{ErrorCode, Timestamp};

@@ -1,8 +1,9 @@
 //! `thalweg controller`.
 
 use super::{Process, controller_start_error, ready, require_advertise, resolve, warn_without_tls};
-use crate::args::{ControllerArgs, Global};
-use crate::error::CliError;
+use crate::args::ControllerArgs;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::Global;
 use thalweg_controller::{Controller, ControllerConfig};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::{ClusterId, NodeId};

@@ -1,9 +1,10 @@
 //! `thalweg coordinator`.
 
 use super::{Process, coordinator_start_error, require_advertise, resolve, warn_without_tls};
-use crate::args::{CoordinatorArgs, Global};
-use crate::error::CliError;
+use crate::args::CoordinatorArgs;
 use std::time::Duration;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::Global;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorError, StartError};
 use thalweg_core::{ClusterId, CoordinatorId};
 

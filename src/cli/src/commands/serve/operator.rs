@@ -1,11 +1,12 @@
 //! `thalweg operator`.
 
 use super::{Process, ready};
-use crate::args::{Global, OperatorArgs, OperatorCommand, OutputFormat, TlsFileArgs, TlsMode};
-use crate::error::CliError;
-use crate::output::{print_json, print_line};
+use crate::args::{OperatorArgs, OperatorCommand, TlsMode};
 use serde_json::json;
 use std::time::Duration;
+use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::global::{Global, OutputFormat, TlsFileArgs};
+use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_client::Tls;
 use thalweg_operator::{Kubernetes, LeaseConfig, Operator, OperatorConfig, ReconcileIntervals, Scope, crd};
 
