@@ -29,7 +29,7 @@ pub enum Message<C> {
     Calls(Vec<Call<C>>),
     /// The callers of these calls are gone.
     Cancel(Vec<CallId>),
-    /// News from another part of this coordinator. Nobody waits for an answer.
+    /// A notification from another part of this coordinator. Nobody waits for an answer.
     Notice(C),
 }
 

@@ -1,4 +1,4 @@
-//! Logs users in with their passwords, and changes these.
+//! Logs users in and changes their passwords.
 
 use crate::client::Client;
 use crate::proto::login_service_client::LoginServiceClient;
@@ -72,7 +72,7 @@ impl Client {
     }
 }
 
-/// Whoever shows a password needs no token, and an old one may have expired.
+/// A call with a password needs no token, and an old token may have expired.
 fn without_token(mut config: ClientConfig) -> Result<Client, ClientError> {
     config.token = None;
     Client::unconnected(config)

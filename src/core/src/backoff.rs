@@ -1,5 +1,5 @@
-//! Exponential backoff: the pauses between retries double up to a limit. Jitter prevents that many processes
-//! retry at the same time.
+//! Exponential backoff: the pauses between retries double up to a limit. Jitter keeps many processes from
+//! retrying at the same time.
 
 use std::time::Duration;
 

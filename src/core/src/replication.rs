@@ -1,4 +1,5 @@
-//! The rules for committing records. Pure functions of the progress of a partition's replicas.
+//! The rules for committing records: how far the high watermark may advance. Pure functions of the progress
+//! of a partition's replicas.
 
 use crate::Offset;
 use crate::planted::{Bug, planted};

@@ -1,4 +1,4 @@
-//! Work on many logs or files that mostly waits for the disk.
+//! Runs disk-bound work on many logs or files in several threads.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! The signatures of tokens, checked with ring. The library for tokens brings only other implementations.
+//! Verifies the signatures of tokens with ring. The `jsonwebtoken` crate has no provider for ring.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{ErrorKind, Result};

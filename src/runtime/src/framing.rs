@@ -1,4 +1,4 @@
-//! [`Framing`]: finds the borders of gRPC messages in a body, without decoding the messages.
+//! [`Framing`]: finds the boundaries of gRPC messages in a body, without decoding the messages.
 
 /// The size of a gRPC message's prefix: a flag for compression, and the length.
 pub const PREFIX_BYTES: usize = 5;

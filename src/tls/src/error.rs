@@ -1,4 +1,4 @@
-//! [`TlsError`].
+//! [`TlsError`]: why TLS files cannot be used.
 
 /// Why TLS files cannot be used. The text names the file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! [`AccessControl`]: finds out who calls.
+//! [`AccessControl`]: authenticates callers.
 
 use super::audit::Audit;
 use super::config::{AccessConfig, AccessMode, SecretHash};

@@ -1,4 +1,4 @@
-//! [`Guesses`]: slows down those who try many passwords of one user.
+//! [`Guesses`]: throttles logins after repeated wrong passwords for one user.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;

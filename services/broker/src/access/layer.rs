@@ -1,5 +1,5 @@
-//! [`Authenticated`]: finds out who makes a call before its body is read, applies the caller's quota, and ends streams
-//! whose caller has lost its rights.
+//! [`Authenticated`]: authenticates a call before its body is read, applies the caller's quota, and ends
+//! streams whose caller has lost its rights.
 
 use super::authenticate::AccessControl;
 use super::methods::Method;

@@ -7,6 +7,7 @@
 //!   stream ◄── layer: ends when the credential or a used right is gone
 //! ```
 //! Only the port for clients checks access. Other servers have checked their clients themselves.
+//! `thalweg_core::access` evaluates the rules. `pace.rs` enforces quotas.
 
 mod answers;
 mod audit;

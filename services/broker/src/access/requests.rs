@@ -1,4 +1,4 @@
-//! The rights that each request needs. A request without an entry here does not compile as a part of a service.
+//! The rights that each request needs. A service does not compile if one of its requests has no entry here.
 //!
 //! Everything is checked before anything is looked up, so a refusal does not tell whether a resource exists. A request
 //! that names several resources needs the right on all of them.

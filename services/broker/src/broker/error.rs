@@ -70,7 +70,7 @@ pub enum BrokerError {
     #[error(transparent)]
     Task(#[from] SupervisorError),
     /// The controllers' metadata does not continue the metadata that the broker had: the controllers were
-    /// restored from an older copy, or created anew. The broker closes its logs. The next start compares the
+    /// restored from an older copy, or created again. The broker closes its logs. The next start compares the
     /// logs with the new metadata.
     #[error("the controllers' metadata went back in time")]
     OtherHistory,

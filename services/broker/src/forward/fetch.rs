@@ -1,9 +1,11 @@
-//! The unary Fetch for partitions that any brokers lead.
+//! The unary Fetch for partitions on any broker: forwards the request to their leaders.
 //!
 //! If one broker leads all partitions, it gets one request and waits for data itself. If there are several
 //! leaders, this broker first asks each of them for the data that it has. If that is not enough, it sends
 //! each of them a request that waits for data. The first answer with data or an error ends the call, and the
 //! other requests are dropped. Dropping them is safe, because a fetch changes nothing.
+//!
+//! If a leader changes during a forwarded call that has no data yet, this broker retries with new metadata.
 
 use super::failure::{Failure, can_retry};
 use super::leader_retry::LeaderRetry;

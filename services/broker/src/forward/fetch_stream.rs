@@ -1,4 +1,5 @@
-//! FetchStream for clients that know only one broker.
+//! FetchStream for clients that know only one broker. A [`Relay`] reads each partition from its leader, and
+//! continues at the new leader when the leader changes.
 
 use super::relay::{Relay, Skips};
 use super::skip_notices::SkipNotices;

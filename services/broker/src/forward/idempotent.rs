@@ -1,4 +1,4 @@
-//! Plain records of an idempotent producer, on their way to the leader of their partition.
+//! Forwards the plain records of an idempotent producer to the leader of their partition.
 
 use crate::metadata::topic_settings;
 use crate::node::Node;

@@ -1,4 +1,4 @@
-//! The unary Produce for partitions that any brokers lead.
+//! The unary Produce for partitions on any broker: forwards the records to their leaders.
 
 use super::PARTS_AT_ONCE;
 use super::failure::{Failure, can_retry};

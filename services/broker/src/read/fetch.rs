@@ -1,4 +1,6 @@
 //! The unary Fetch: reads once, or waits until there is enough data (long poll).
+//!
+//! This call reads only partitions that this broker leads. `forward/fetch.rs` calls other leaders.
 
 use super::confirm_leader::confirm_leader_by;
 use super::{Amount, Chunk, Format, ReadOptions, check_routing, decode, partition_error, read, read_bound};

@@ -1,5 +1,8 @@
 //! FetchStream: one state machine that the response stream polls. It reads while there are credits and data.
 //! Otherwise it sleeps until a notification, a command or the shutdown.
+//!
+//! This stream reads only partitions that this broker leads. If the leader of a partition changes, the stream
+//! sends an error for that partition and stops reading it. `forward/relay.rs` follows the new leader.
 
 use super::confirm_leader::confirm_leader;
 use super::credit::Credit;

@@ -1,5 +1,7 @@
 //! Tail: sends a topic's plain records from a starting point on. HTTP/2 flow control is the only limit on the
 //! client's side.
+//!
+//! This module serves the internal port. `forward/tail.rs` serves clients.
 
 use super::confirm_leader::confirm_leader;
 use super::reader::{PartitionRead, Reader};

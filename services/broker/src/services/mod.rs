@@ -80,7 +80,7 @@ pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let accesses = Guarded::new(Arc::new(access::AccessHandler(Arc::clone(node))), control);
     let accesses = AccessServiceServer::new(accesses).max_decoding_message_size(max_message_bytes);
     let limits = Limits { control, budget: &budget, max_message_bytes };
-    // Whoever logs in has no credential yet.
+    // A caller that logs in has no credential yet.
     let logins = Limits { control: None, budget: &budget, max_message_bytes: login::MAX_LOGIN_REQUEST };
     let login = LoginServiceServer::new(login::LoginHandler(Arc::clone(node)))
         .max_decoding_message_size(login::MAX_LOGIN_REQUEST);

@@ -1,7 +1,8 @@
 //! AddOffsets: commits consumer offsets as a part of a transaction.
 //!
 //! First the group's shard joins the transaction, like a partition with records. Then the group's coordinator stores
-//! the offsets as pending. They count when the transaction's marker reaches the shard.
+//! the offsets as pending. They become committed offsets when the transaction's commit marker reaches the
+//! shard.
 
 use super::check;
 use super::join::Transaction;

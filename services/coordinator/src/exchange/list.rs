@@ -1,4 +1,4 @@
-//! Lists what several shards have, one shard after the other.
+//! Lists the groups or transactional ids of several shards, one shard after the other.
 
 use super::route::send;
 use crate::mailboxes::Call;

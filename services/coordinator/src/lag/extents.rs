@@ -1,4 +1,4 @@
-//! Where partitions begin and end, as their leaders tell.
+//! The start and end offsets of partitions, as reported by their leaders.
 
 use super::snapshot::{Extent, LagSnapshot};
 use crate::config::CoordinatorIntervals;

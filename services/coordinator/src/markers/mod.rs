@@ -1,5 +1,5 @@
-//! Tells partitions the end of transactions. All shards of this coordinator share one queue for each broker, so that
-//! the markers of many transactions go into one request.
+//! Sends commit and abort markers to the partitions of transactions. All shards of this coordinator share one
+//! queue for each broker, so that the markers of many transactions go into one request.
 //!
 //! ```text
 //!   shard ─┐                        ┌─► queue of broker 1 ─► WriteMarkers ─┐
@@ -7,7 +7,7 @@
 //!   shard ─┘        ▲               └─► ...                                │
 //!                   └────── repeated after a pause, or at once at a new leader
 //! ```
-//! A partition takes the same marker twice, so an unanswered request can be repeated anywhere.
+//! A partition accepts a repeated marker, so an unanswered request can be repeated anywhere.
 
 mod queues;
 mod sender;

@@ -1,5 +1,5 @@
-//! Loads a shard: reads its log from the start up to this owner's marker. Former owners cannot write after
-//! the marker.
+//! Loads a shard: reads its log from the start up to this owner's lease marker. Former owners cannot write
+//! after the marker.
 
 use super::machine::ShardMachine;
 use crate::leaders::{ChannelUse, Leader};

@@ -1,8 +1,8 @@
 //! Gets a new lease for one shard when its memory may differ from its log.
 //!
 //! Writes that were sent under the old lease may still reach the log, so the shard must not write again with
-//! the same producer epoch. The new lease has the next producer epoch. Its marker fences all earlier writes,
-//! and the log is loaded up to the marker.
+//! the same producer epoch. The new lease has the next producer epoch. Its lease marker fences all earlier
+//! writes, and the log is loaded up to the marker.
 
 use crate::node::Node;
 use std::time::Duration;

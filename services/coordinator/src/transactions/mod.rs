@@ -1,5 +1,6 @@
 //! One shard: all transactional ids of one partition of `__transaction_state`. A pure state machine without network,
 //! log or clock. The rules for one id are in `thalweg_core::transaction`.
+//! `tick` aborts transactions that have timed out, and removes expired ids.
 //!
 //! ```text
 //!   log ──► replay* ──► start ──┐

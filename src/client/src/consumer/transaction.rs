@@ -1,4 +1,4 @@
-//! The offsets that a consumer commits as a part of a transaction, and the way back after a failed one.
+//! The offsets that a consumer commits as a part of a transaction, and how it rewinds after a failed one.
 
 use super::Consumer;
 use super::commits::{Durable, Offsets, commit_request, not_had};

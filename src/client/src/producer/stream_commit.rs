@@ -4,7 +4,8 @@
 //! gives the same answer.
 //!
 //! If the next transaction has begun already, its held batches follow the commit on the same stream at once. They
-//! have the epoch that the commit is expected to return. The broker reads them only if it does.
+//! have the epoch that the commit is expected to return. The broker reads them only if the commit returns
+//! that epoch.
 
 use super::dispatch::to_identity;
 use super::inbox::Inbox;

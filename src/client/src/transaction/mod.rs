@@ -1,4 +1,4 @@
-//! Transactions: records in several partitions, and consumer offsets, that count together or not at all.
+//! Transactions: records in several partitions, and consumer offsets, that are committed atomically.
 //!
 //! ```text
 //!   Transaction ── send ──────────► Producer ── its batches carry the transaction's epoch ──► leaders

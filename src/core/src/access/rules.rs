@@ -1,4 +1,5 @@
-//! [`AccessRules`]: finds the rules for a resource, however many rules there are.
+//! [`AccessRules`]: decides whether the rules allow an operation on a resource. The rules are indexed by
+//! principal and name, so a decision does not scan them all.
 
 use super::{AccessRule, Operation, PatternType, Principal, Resource, ResourceType};
 use imbl::OrdMap;

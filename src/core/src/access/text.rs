@@ -1,4 +1,4 @@
-//! How people write operations and resources, on the command line and in Kubernetes.
+//! The text form of operations and resources, on the command line and in Kubernetes.
 
 use super::{AccessRule, Operation, PatternType, Principal, ResourceType};
 use std::str::FromStr;

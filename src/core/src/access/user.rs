@@ -5,8 +5,8 @@ use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The hash of a password. Whoever computes it chooses the costs (Argon2id with 19 MiB of memory, 2 passes and 1 lane), so
-/// no stored value and no message can change them.
+/// The hash of a password. The code that computes it fixes the costs (Argon2id with 19 MiB of memory, 2
+/// passes and 1 lane), so no stored value and no message can change them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordHash {
     /// Random. Each new password gets another salt, so the salt also tells which password was checked.

@@ -1,6 +1,6 @@
-//! The first record that a new owner of a shard writes. When this record is in the log, the log refuses
-//! writes of the former owner, because its producer epoch is older. All earlier records of the shard are
-//! before this record.
+//! The lease marker: the first record that a new owner of a shard writes. It is not a transaction marker.
+//! When this record is in the log, the log refuses writes of the former owner, because its producer epoch is
+//! older. All earlier records of the shard are before this record.
 //!
 //! The key only consists of the kind, so that compaction keeps the newest marker.
 //! [`GroupRecord::decode`](super::GroupRecord::decode) returns [`RecordError::UnknownKind`] with

@@ -1,6 +1,6 @@
 //! The record with which a shard ends a producer's transaction. It comes before the records that commit or
 //! drop the pending offsets. If the log ends in between, the next owner of the shard writes the missing
-//! records. So the offsets of a transaction count together or not at all.
+//! records. So the offsets of a transaction are committed atomically.
 //!
 //! The record stays for a day, so that late requests of the ended transaction are refused. The key consists of
 //! the kind and the producer id, so that compaction keeps the last record of each producer.

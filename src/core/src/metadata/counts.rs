@@ -1,5 +1,5 @@
-//! Numbers of partitions, for the cluster and for each broker. Each command updates them, so nobody has to visit all
-//! partitions to learn that nothing is wrong.
+//! Numbers of partitions, for the cluster and for each broker. Each command updates them, so a check of a
+//! healthy cluster need not visit all partitions.
 
 use super::PartitionImage;
 use crate::BrokerId;

@@ -2,9 +2,9 @@
 //!
 //! A controller that becomes the leader draws a random id, and commits this id before any other command. So
 //! each image has a [`Position`]: its version, and the id of the leadership that made it. If the controllers
-//! are restored from an older copy, or set up anew, a second history begins. An image that does not contain a
-//! known position belongs to such another history. The version alone cannot show this, because the new
-//! history may already have reached a higher version.
+//! are restored from an older copy, or set up from scratch, a second history begins. An image that does not
+//! contain a known position belongs to such another history. The version alone cannot show this, because the
+//! new history may already have reached a higher version.
 //!
 //! ```text
 //!   copied at 100:   1 ── 50 [A] ── 100

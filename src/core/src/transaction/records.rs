@@ -1,8 +1,8 @@
 //! The records of the internal topic `__transaction_state`, in Kafka's format: key version 0, value version 0 or 1.
 //! So Kafka's own tools can read the topic.
 //!
-//! Values are written in version 1, which has tagged fields. What Kafka does not store has tags of its own. Kafka's
-//! tools skip them.
+//! Values are written in version 1, which has tagged fields. Fields that only Thalweg stores have their own
+//! tags. Kafka's tools skip them.
 
 use super::TransactionalId;
 use super::marker::Outcome;

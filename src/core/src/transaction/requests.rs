@@ -122,7 +122,7 @@ fn renewed_already(
     }
 }
 
-/// The epochs were used up when no producer id was at hand. Now there is one.
+/// The epochs were used up when no producer id was available. Now there is one.
 fn with_fresh_id(known: &TransactionMetadata, fresh: ProducerId, now: Timestamp) -> TransactionMetadata {
     TransactionMetadata { producer: ProducerIdentity::first(fresh), updated_at: now, ..known.clone() }
 }

@@ -168,7 +168,7 @@ impl TransactionMetadata {
     }
 
     /// The identity that the producer uses now. In `Prepare*` that of the next transaction. `None` if the epochs
-    /// were used up when no other producer id was at hand.
+    /// were used up when no other producer id was available.
     pub fn current(&self) -> Option<ProducerIdentity> {
         if self.next_producer_id.is_some() {
             return Some(ProducerIdentity::first(self.next_producer_id));

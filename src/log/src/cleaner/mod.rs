@@ -18,7 +18,8 @@
 //!   time (KIP-534). The first cleaning after that time removes the tombstone.
 //! - The last batch of each producer stays, if necessary without records. A replica that copies the log then
 //!   knows the producer's last sequence.
-//! - Records of aborted transactions go at once, and markers after the records of their transactions.
+//! - Records of aborted transactions are removed at once. Markers are removed after the records of their
+//!   transactions.
 //!
 //! Different from Kafka:
 //! - Records without a key stay. A topic can have them from a time before it was compacted. Kafka drops them.

@@ -1,6 +1,6 @@
 //! What compaction does with the batches of transactions.
 //!
-//! - Records of aborted transactions go at once. They do not replace earlier records of their keys.
+//! - Records of aborted transactions are removed at once. They do not replace earlier records of their keys.
 //! - A marker stays as long as a record of its transaction. Then it gets a delete horizon, like a tombstone:
 //!   a reader that has already read the records may still need the marker.
 //! - The last marker of a known producer stays, because it has the producer's epoch.

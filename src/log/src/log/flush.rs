@@ -1,4 +1,4 @@
-//! Makes appended records stable.
+//! Makes appended records stable: syncs them to the disk.
 
 use super::{Appender, Lifecycle, Log};
 use crate::committer::FlushListener;

@@ -1,4 +1,6 @@
 //! One partition's replica on this broker: its log, its role from the metadata, and its waiters.
+//! The high watermark advances here: in `advance` on a leader, and in `followed` on a follower.
+//! "Marked" below means that a waiter is woken (see `waiter.rs`).
 //!
 //! ```text
 //!   append ─► [log] ─► appended ──┬──► followers' streams (marked)

@@ -1,5 +1,5 @@
 //! Handles full disks: other replicas lead and take the writes, data that need not be kept is deleted, and
-//! the operator hears which disk is full.
+//! the full disk is reported.
 //!
 //! ```text
 //!   a refused write or a check of the disk ──► full ─┬► partitions led here: another replica should lead

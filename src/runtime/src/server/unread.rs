@@ -1,4 +1,4 @@
-//! A connection whose first bytes were read to find out what the peer speaks.
+//! [`Unread`]: puts back the first bytes of a connection, which were read to detect the peer's protocol.
 
 use std::io;
 use std::pin::Pin;
