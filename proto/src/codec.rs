@@ -51,7 +51,7 @@ macro_rules! call_messages {
     )*};
 }
 
-include!(concat!(env!("OUT_DIR"), "/call_messages.rs"));
+include!("generated/call_messages.rs");
 
 #[cold]
 fn malformed(error: prost::DecodeError) -> Status {

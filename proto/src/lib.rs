@@ -11,6 +11,7 @@ mod reply;
 pub mod scan;
 mod secrets;
 
+pub use call::Answering;
 pub use error::{ApiError, Detail};
 
 /// The gRPC header with the epoch of the coordinator's lease, in decimal. A coordinator sends it when it
@@ -25,7 +26,7 @@ pub const LEASE_EPOCH_HEADER: &str = "thalweg-lease-epoch";
     reason = "generated code; its comments are the protos'"
 )]
 pub mod v1 {
-    tonic::include_proto!("thalweg.v1");
+    include!("generated/thalweg.v1.rs");
 }
 
 /// The messages between the services, package `thalweg.internal.v1`.
@@ -40,9 +41,9 @@ pub mod internal {
         reason = "generated code; its comments are the protos'"
     )]
     pub mod v1 {
-        tonic::include_proto!("thalweg.internal.v1");
+        include!("generated/thalweg.internal.v1.rs");
     }
 }
 
 /// All protos of this crate as an encoded `FileDescriptorSet`, for reflection.
-pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("thalweg_descriptor");
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/thalweg_descriptor.bin");

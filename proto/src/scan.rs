@@ -3,7 +3,7 @@
 //! megabytes when decoded.
 //!
 //! The scan only reads the tags and lengths on the path to a repeated field. Requests that are too short to
-//! exceed a limit are not scanned. The build script finds these paths in the protos, for every request of the
+//! exceed a limit are not scanned. The generator finds these paths in the protos, for every request of the
 //! public API.
 
 use crate::error::ApiError;
@@ -56,7 +56,7 @@ const fn headers(number: u64, name: &'static str, inside: &'static [Field]) -> F
 }
 
 // Defines `fn fields_of(request: TypeId) -> &'static [Field]`.
-include!(concat!(env!("OUT_DIR"), "/repeated_fields.rs"));
+include!("generated/repeated_fields.rs");
 
 /// Checks an encoded message of type `T`. Malformed bytes are ignored, because the decoder refuses them.
 ///

@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn no_password_is_printed() {
         let all = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET).unwrap();
-        let build = include_str!("../build.rs");
+        let generator = include_str!("../generator/src/main.rs");
         for file in &all.file {
             let is_password = |field: &FieldDescriptorProto| {
                 field.name().contains("password") && field.r#type() == Type::String
@@ -46,7 +46,7 @@ mod tests {
             let has_password = |message: &&DescriptorProto| message.field.iter().any(is_password);
             for message in file.message_type.iter().filter(has_password) {
                 let name = format!("\"{}.{}\"", file.package(), message.name());
-                assert!(build.contains(&name), "{name}");
+                assert!(generator.contains(&name), "{name}");
             }
         }
     }

@@ -2,7 +2,7 @@
 //! (`thalweg-partition`).
 //!
 //! ```text
-//!   services (gRPC: decode, call, encode) ─► produce, read ─► thalweg-partition (replicas, replication, logs)
+//!   grpc (decode, check rights, call, encode) ─► produce, read ─► thalweg-partition (replicas, replication, logs)
 //!               ├─► forward (to the leaders of partitions on other brokers)
 //!               └─► group, transaction ─► coordinator (calls to the coordinators)
 //!   controller (registration, heartbeats, ISR changes, reports) ─► the controllers
@@ -20,8 +20,10 @@ mod describe;
 mod flush_times;
 mod forward;
 mod group;
+mod grpc;
 mod map_frames;
 mod member_streams;
+mod message_stream;
 pub mod metadata;
 pub mod metrics;
 mod node;
@@ -30,7 +32,6 @@ mod produce;
 mod producer_ids;
 mod read;
 mod reassignments;
-mod services;
 mod stopping;
 mod trace;
 mod transaction;

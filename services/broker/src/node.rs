@@ -12,8 +12,6 @@ use crate::produce::fence::SeenLeases;
 use crate::producer_ids::ProducerIds;
 use crate::stopping::Stopping;
 use crate::transaction::marker_counts::MarkerCounts;
-use std::borrow::Borrow;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_partition::Engine;
@@ -24,22 +22,8 @@ use tokio::time::Instant;
 /// How long to wait until this broker's metadata has the version that the controllers reported.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// One broker. It dereferences to its [`Parts`].
-///
-/// The trait object hides their types. Otherwise the compiler would prove again for each gRPC method that all of them
-/// are `Send` and `Sync`, which more than doubles the time to check this crate.
-pub struct Node(Box<dyn Borrow<Parts> + Send + Sync>);
-
-impl Deref for Node {
-    type Target = Parts;
-
-    fn deref(&self) -> &Parts {
-        (*self.0).borrow()
-    }
-}
-
 /// The parts of one broker.
-pub struct Parts {
+pub struct Node {
     /// The broker's configuration.
     pub config: BrokerConfig,
     /// The partition engine: the replicas on this broker and their logs.
@@ -79,11 +63,6 @@ pub struct Parts {
 }
 
 impl Node {
-    /// The broker with these parts.
-    pub fn new(parts: Parts) -> Node {
-        Node(Box::new(parts))
-    }
-
     /// When a call must give up waiting. `deadline` is the time by which its answer must be sent, if it has a
     /// deadline.
     pub fn until(&self, deadline: Option<Instant>) -> Instant {

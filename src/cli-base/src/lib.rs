@@ -2,8 +2,10 @@
 //! connection to a cluster.
 #![forbid(unsafe_code)]
 
+pub mod args;
 pub mod connect;
 pub mod error;
+pub mod format;
 pub mod global;
 pub mod leader;
 pub mod logins;

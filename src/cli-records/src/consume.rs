@@ -9,11 +9,11 @@ mod printer;
 mod standalone;
 mod topics;
 
-use crate::args::{ConsumeArgs, Formatter, ResetTo};
 use crate::callers_span::callers_span;
 pub use ends::Ends;
 use printer::Printer;
 pub use standalone::{CHECK_INTERVAL, print_changes};
+use thalweg_cli_base::args::records::{ConsumeArgs, Formatter};
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
@@ -21,29 +21,6 @@ use thalweg_cli_base::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::Client;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
 use thalweg_core::group::OFFSETS_TOPIC;
-
-impl ConsumeArgs {
-    /// Applies the priority of the command line over the environment for the start position. Two start
-    /// positions on the command line are an error.
-    pub fn resolve_start(&mut self, given: &[&str]) -> Result<(), CliError> {
-        if given.len() > 1 {
-            return Err(CliError::usage(
-                "--from-beginning, --offset, --time and --tail cannot be used together",
-            ));
-        }
-        let resets_elsewhere = matches!(self.member.auto_offset_reset, Some(ResetTo::Latest | ResetTo::None));
-        if given.contains(&"from_beginning") && resets_elsewhere {
-            return Err(CliError::usage("--from-beginning and --auto-offset-reset cannot be used together"));
-        }
-        if let Some(given) = given.first() {
-            self.from_beginning &= *given == "from_beginning";
-            self.offset = self.offset.filter(|_| *given == "offset");
-            self.time = self.time.filter(|_| *given == "time");
-            self.tail = self.tail.filter(|_| *given == "tail");
-        }
-        Ok(())
-    }
-}
 
 /// Runs the command.
 pub async fn run(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {

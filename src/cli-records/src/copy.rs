@@ -1,10 +1,10 @@
 //! `thalweg topic copy`: copies records to another topic, also to another cluster.
 
-use crate::args::CopyArgs;
 use crate::consume::{CHECK_INTERVAL, Ends, print_changes};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use thalweg_cli_base::args::records::CopyArgs;
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};

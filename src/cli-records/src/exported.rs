@@ -1,5 +1,5 @@
 //! Parses records that `consume -o json` has printed. The inverse of
-//! [`record_json`](crate::format::record_json).
+//! [`record_json`](crate::json::record_json).
 
 use base64::Engine;
 use serde_json::{Map, Value};
@@ -89,7 +89,7 @@ fn header(header: Value) -> Result<(Vec<u8>, Option<Vec<u8>>), String> {
     if fields.is_empty() { Ok((key, value)) } else { Err(wrong()) }
 }
 
-/// Decodes bytes that [`bytes_json`](crate::format::bytes_json) has written.
+/// Decodes bytes that [`bytes_json`](crate::json::bytes_json) has written.
 fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, String> {
     match value {
         Value::Null => return Ok(None),
@@ -108,7 +108,7 @@ fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::record_json;
+    use crate::json::record_json;
     use serde_json::json;
     use thalweg_core::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
     use thalweg_core::compression::Compression;

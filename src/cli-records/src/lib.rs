@@ -1,22 +1,21 @@
 //! The commands of the `thalweg` program through which records pass: `produce`, `consume`, `topic copy` and `bench`.
 //!
-//! They have their own crate because only they must be optimised in the everyday build (ADR 24). Each returns a boxed
-//! future. The body of an `async fn` would be compiled in the crate that awaits it, without optimisation.
+//! They have their own crate because only they must be optimised in the everyday build (ADR 24). Their loops
+//! are boxed futures. The body of an `async fn` is compiled in the crate that awaits it, without optimisation.
 #![forbid(unsafe_code)]
 
-pub mod args;
 mod bench;
 mod callers_span;
 mod consume;
 mod copy;
 mod exported;
-pub mod format;
+pub mod json;
 mod lines;
 mod produce;
 
-use args::{ConsumeArgs, CopyArgs, ProduceArgs};
-pub use bench::args::BenchArgs;
+pub use bench::run as bench;
 use futures_util::future::BoxFuture;
+use thalweg_cli_base::args::records::{ConsumeArgs, CopyArgs, ProduceArgs};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
 
@@ -39,10 +38,4 @@ pub fn consume(global: &Global, args: ConsumeArgs) -> Running<'_> {
 #[inline(never)]
 pub fn copy(global: &Global, args: CopyArgs) -> Running<'_> {
     Box::pin(copy::run(global, args))
-}
-
-/// Runs `thalweg bench`.
-#[inline(never)]
-pub fn bench(global: &Global, args: BenchArgs) -> Running<'_> {
-    Box::pin(bench::run(global, args))
 }

@@ -4,7 +4,6 @@ mod input;
 mod outcomes;
 mod transactions;
 
-use crate::args::ProduceArgs;
 use crate::callers_span::callers_span;
 use indicatif::{ProgressBar, ProgressStyle};
 use input::{Input, InputRecord, Place};
@@ -15,6 +14,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_cli_base::args::records::ProduceArgs;
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};

@@ -35,11 +35,11 @@ use clap::builder::FalseyValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 use std::path::PathBuf;
+use thalweg_cli_base::args::bench::BenchArgs;
+use thalweg_cli_base::args::records::{ConsumeArgs, CopyArgs, ProduceArgs, start_offset};
 use thalweg_cli_base::global::Global;
 use thalweg_cli_base::time::Moment;
 use thalweg_cli_base::values::key_value;
-use thalweg_cli_records::BenchArgs;
-use thalweg_cli_records::args::{ConsumeArgs, CopyArgs, ProduceArgs, start_offset};
 
 /// A message service for the cloud: Kafka's partitioned and replicated log, with a gRPC API
 #[derive(Debug, Parser)]

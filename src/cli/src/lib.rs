@@ -15,6 +15,7 @@ use args::{Cli, Command};
 use clap::FromArgMatches;
 use settings::ParseError;
 use std::process::ExitCode;
+use thalweg_cli_base::args::records::start_flags;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
@@ -30,7 +31,7 @@ pub fn main() -> ExitCode {
     };
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let (Command::Consume(args), Some(("consume", matches))) = (&mut cli.command, matches.subcommand())
-        && let Err(error) = args.resolve_start(&records::args::start_flags(matches))
+        && let Err(error) = args.resolve_start(&start_flags(matches))
     {
         return error.report();
     }

@@ -12,6 +12,7 @@ pub mod error;
 pub mod group;
 pub mod ids;
 pub mod metadata;
+mod msgpack;
 pub mod partitioner;
 pub mod planted;
 pub mod replication;

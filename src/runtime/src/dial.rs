@@ -9,11 +9,10 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
+use thalweg_channel::{ByteStream, ChannelConnector, Opening};
 use thalweg_tls::Tls;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::Service;
 
 /// The idle time after which a connection is probed.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -91,17 +90,24 @@ impl Dialer {
         endpoint: Endpoint,
         address: &str,
     ) -> Result<Channel, tonic::transport::Error> {
-        endpoint.connect_with_connector(self.bridge(address, CONNECT_TIMEOUT)).await
+        self.connector_to(address, CONNECT_TIMEOUT).connect(endpoint).await
     }
 
     /// A connection to `address` with the settings of `endpoint`. It opens at its first use, within `timeout`, and opens
     /// again after a failure.
     pub fn connect_lazy(&self, endpoint: Endpoint, address: &str, timeout: Duration) -> Channel {
-        endpoint.connect_with_connector_lazy(self.bridge(address, timeout))
+        self.connector_to(address, timeout).connect_lazy(&endpoint)
     }
 
-    fn bridge(&self, address: &str, timeout: Duration) -> Bridge {
-        Bridge { dialer: self.clone(), address: address.into(), timeout }
+    fn connector_to(&self, address: &str, timeout: Duration) -> ChannelConnector {
+        let connect = Arc::clone(&self.connect);
+        let open = Box::new(move |address: Arc<str>| -> Opening {
+            let connecting = connect(address.to_string());
+            Box::pin(
+                async move { Ok(Box::new(WriteCoalescer::new(connecting.await?)) as Box<dyn ByteStream>) },
+            )
+        });
+        ChannelConnector { address: address.into(), timeout, open }
     }
 
     /// Like [`Dialer::channel`], for streams that limit their data with their own credits. The connection has
@@ -141,37 +147,6 @@ impl Default for Dialer {
 impl fmt::Debug for Dialer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dialer").finish_non_exhaustive()
-    }
-}
-
-/// Adapts a [`Dialer`] to the `tower` service that tonic needs. It keeps the address as text, because a URI
-/// may change the text.
-#[derive(Clone)]
-struct Bridge {
-    dialer: Dialer,
-    address: Arc<str>,
-    timeout: Duration,
-}
-
-impl Service<Uri> for Bridge {
-    type Response = hyper_util::rt::TokioIo<WriteCoalescer<BoxedIo>>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let connecting = (self.dialer.connect)(self.address.to_string());
-        let (address, timeout) = (Arc::clone(&self.address), self.timeout);
-        Box::pin(async move {
-            // tonic's own timeout applies only to its own TCP connector.
-            match tokio::time::timeout(timeout, connecting).await {
-                Ok(io) => io.map(|io| hyper_util::rt::TokioIo::new(WriteCoalescer::new(io))),
-                Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("{address} did not answer"))),
-            }
-        })
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   call ─► layer: credential ─► Access (in the request's extensions)
-//!             ─► guarded: the rights that the request needs (requests.rs) ─► handler
-//!             ─► guarded: what the caller may see of the answer (answers.rs) ─► client
+//!             ─► grpc::guarded: the rights that the request needs (requests.rs) ─► handler
+//!             ─► grpc::guarded: what the caller may see of the answer (answers.rs) ─► client
 //!   stream ◄── layer: ends when the credential or a used right is gone
 //! ```
 //! Only the port for clients checks access. Other servers have checked their clients themselves.
@@ -15,7 +15,6 @@ mod authenticate;
 mod config;
 mod connections;
 mod fetch_stream;
-mod guarded;
 mod guesses;
 mod layer;
 mod methods;
@@ -27,11 +26,11 @@ mod requests;
 mod rights;
 mod subscribe;
 
+pub use answers::{FilteredAnswer, filter_metadata};
 pub use audit::EndedChange;
 pub use authenticate::AccessControl;
 pub use config::{AccessConfig, AccessMode, SecretHash};
 pub use fetch_stream::check_assignments;
-pub use guarded::Guarded;
 pub use layer::Authenticated;
 pub use passwords::{Passwords, wrong as wrong_password};
 pub use requests::CheckedRequest;

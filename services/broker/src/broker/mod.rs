@@ -20,7 +20,6 @@ use crate::config::BrokerConfig;
 use crate::metadata::MetadataStore;
 use crate::metrics::BrokerSource;
 use crate::node::Node;
-use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -50,12 +49,10 @@ impl std::fmt::Debug for BrokerHandle {
 }
 
 /// Runs a broker on the machine's clock, disks and network until `shutdown` is triggered.
-pub fn serve(config: BrokerConfig, shutdown: Shutdown) -> BoxFuture<'static, Result<(), ServeError>> {
-    Box::pin(async move {
-        let seams = BrokerSeams::machine(&config)?;
-        let broker = Broker::start_with(config, seams, shutdown).await?;
-        Ok(broker.join().await?)
-    })
+pub async fn serve(config: BrokerConfig, shutdown: Shutdown) -> Result<(), ServeError> {
+    let seams = BrokerSeams::machine(&config)?;
+    let broker = Broker::start_with(config, seams, shutdown).await?;
+    Ok(broker.join().await?)
 }
 
 impl Broker {
@@ -78,28 +75,25 @@ impl Broker {
     ///
     /// `shutdown` starts a controlled shutdown, which moves the leaderships first. To simulate a crash, drop
     /// everything instead.
-    // Returns a box, because the compiler translates an `async fn` again in each crate that awaits it.
-    pub fn start_with(
+    pub async fn start_with(
         config: BrokerConfig,
         seams: BrokerSeams,
         shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<BrokerHandle, StartError>> {
-        Box::pin(async move {
-            // The tasks get a shutdown of their own. So a failed task ends this broker and not the whole
-            // process, and the tasks keep running during the controlled shutdown.
-            let supervisor = Supervisor::new(Shutdown::new());
-            let controlled_shutdown = Arc::new(OnceLock::new());
-            supervisor.spawn(
-                "stop",
-                stop::run(shutdown, supervisor.shutdown().clone(), Arc::clone(&controlled_shutdown)),
-            );
-            let started = start::start(config, seams, &supervisor, &controlled_shutdown).await;
-            if started.is_err() {
-                supervisor.shutdown().trigger();
-                let _ = supervisor.join(FAILED_START_TIMEOUT).await;
-            }
-            started
-        })
+    ) -> Result<BrokerHandle, StartError> {
+        // The tasks get a shutdown of their own. So a failed task ends this broker and not the whole
+        // process, and the tasks keep running during the controlled shutdown.
+        let supervisor = Supervisor::new(Shutdown::new());
+        let controlled_shutdown = Arc::new(OnceLock::new());
+        supervisor.spawn(
+            "stop",
+            stop::run(shutdown, supervisor.shutdown().clone(), Arc::clone(&controlled_shutdown)),
+        );
+        let started = start::start(config, seams, &supervisor, &controlled_shutdown).await;
+        if started.is_err() {
+            supervisor.shutdown().trigger();
+            let _ = supervisor.join(FAILED_START_TIMEOUT).await;
+        }
+        started
     }
 }
 
@@ -140,41 +134,39 @@ impl BrokerHandle {
 
     /// Waits until the broker has stopped, either because its shutdown was triggered or because a task
     /// failed. The order is: controlled shutdown, end of calls and streams, closing of the logs.
-    pub fn join(self) -> BoxFuture<'static, Result<(), BrokerError>> {
-        Box::pin(async move {
-            let BrokerHandle { node, supervisor, .. } = self;
-            let within = node.config.intervals.shutdown;
-            let ended = supervisor.join(within).await;
-            let (logs, epoch) = (Arc::clone(node.engine.replicas.logs()), node.controller.epoch());
-            let (replicas, clock) = (Arc::clone(&node.engine.replicas), Arc::clone(&node.engine.clock));
-            let closing = blocking::run(move || {
-                logs.compare_clock(clock.now(), clock.latest());
-                replicas.save_metadata();
-                logs.close(epoch)
-            });
-            let closed = match tokio::time::timeout(within, closing).await {
-                // The next start checks the logs, as after a crash. No acknowledged record is lost.
-                Ok(Ok(Err(error))) if error.is_full() => {
-                    tracing::warn!(%error, "the logs were not closed cleanly, because the disk is full");
-                    Ok(())
-                }
-                Ok(Ok(closed)) => closed.map_err(BrokerError::from),
-                Ok(Err(error)) => {
-                    tracing::error!(%error, "closing the logs panicked");
-                    Ok(())
-                }
-                Err(_) => Err(BrokerError::CloseTimedOut(within)),
-            };
-            if node.engine.metadata.is_outdated() {
-                closed?;
-                return Err(BrokerError::OtherHistory);
+    pub async fn join(self) -> Result<(), BrokerError> {
+        let BrokerHandle { node, supervisor, .. } = self;
+        let within = node.config.intervals.shutdown;
+        let ended = supervisor.join(within).await;
+        let (logs, epoch) = (Arc::clone(node.engine.replicas.logs()), node.controller.epoch());
+        let (replicas, clock) = (Arc::clone(&node.engine.replicas), Arc::clone(&node.engine.clock));
+        let closing = blocking::run(move || {
+            logs.compare_clock(clock.now(), clock.latest());
+            replicas.save_metadata();
+            logs.close(epoch)
+        });
+        let closed = match tokio::time::timeout(within, closing).await {
+            // The next start checks the logs, as after a crash. No acknowledged record is lost.
+            Ok(Ok(Err(error))) if error.is_full() => {
+                tracing::warn!(%error, "the logs were not closed cleanly, because the disk is full");
+                Ok(())
             }
-            // Return the error that ended the broker before the error from closing the logs. The second often
-            // follows from the first: the log of a failed disk cannot be closed either.
-            ended?;
+            Ok(Ok(closed)) => closed.map_err(BrokerError::from),
+            Ok(Err(error)) => {
+                tracing::error!(%error, "closing the logs panicked");
+                Ok(())
+            }
+            Err(_) => Err(BrokerError::CloseTimedOut(within)),
+        };
+        if node.engine.metadata.is_outdated() {
             closed?;
-            tracing::info!(broker = %node.config.node_id, "broker stopped");
-            Ok(())
-        })
+            return Err(BrokerError::OtherHistory);
+        }
+        // Return the error that ended the broker before the error from closing the logs. The second often
+        // follows from the first: the log of a failed disk cannot be closed either.
+        ended?;
+        closed?;
+        tracing::info!(broker = %node.config.node_id, "broker stopped");
+        Ok(())
     }
 }

@@ -14,12 +14,12 @@ use crate::controller::{
 use crate::coordinator::CoordinatorStreams;
 use crate::flush_times::FlushTimes;
 use crate::forward::Peers;
+use crate::grpc;
 use crate::member_streams::MemberStreams;
 use crate::metadata::MetadataStore;
-use crate::node::{Node, Parts};
+use crate::node::Node;
 use crate::produce::fence::SeenLeases;
 use crate::producer_ids::ProducerIds;
-use crate::services;
 use crate::transaction::marker_counts::MarkerCounts;
 use crate::unreachable_brokers;
 use std::net::SocketAddr;
@@ -171,10 +171,12 @@ async fn join_cluster(
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.
     reporter.report_once().await;
+    let cluster_id = identity.cluster_id.clone();
     spawn_tasks(supervisor, &node, identity, controlled_shutdown);
+    spawn_replication_tasks(supervisor, &node, cluster_id);
     supervisor.spawn_critical("reports", reporter.run());
     // The internal port opens first, so that followers can reach a partition as soon as this broker leads it.
-    let server = services::internal(&node)?;
+    let server = grpc::internal(&node)?;
     let internal_calls = server.metrics();
     serve(supervisor, "internal-server", server, internal, &node.engine.shutdown);
     // A fenced broker leads no partition. The public port opens after the unfencing, so that clients find the
@@ -186,7 +188,7 @@ async fn join_cluster(
     })
     .await?;
     wait_applied(&node.engine.replicas, image.version(), &node.engine.shutdown).await?;
-    let server = services::public(&node)?;
+    let server = grpc::public(&node)?;
     let calls = [("public", server.metrics()), ("internal", internal_calls)];
     serve(supervisor, "server", server, public, &node.engine.shutdown);
     let access = &node.config.access;
@@ -237,7 +239,7 @@ fn new_node(
         answer_grace: config.intervals.answer_grace,
         shutdown,
     };
-    Arc::new(Node::new(Parts {
+    Arc::new(Node {
         in_flight: ByteBudget::new(config.limits.in_flight_bytes),
         half_received: ByteBudget::new(config.limits.half_received_bytes),
         half_received_internal: ByteBudget::new(config.limits.half_received_bytes),
@@ -256,10 +258,11 @@ fn new_node(
         controller,
         engine: Arc::new(engine),
         config,
-    }))
+    })
 }
 
-/// Starts the broker's background tasks.
+/// Starts the background tasks that seldom run, or that leave their work to plain functions.
+#[inline] // Compiled in the binary (ADR 24).
 fn spawn_tasks(
     supervisor: &Supervisor,
     node: &Arc<Node>,
@@ -269,7 +272,6 @@ fn spawn_tasks(
     let shutdown = || node.engine.shutdown.clone();
     let (replicas, clock) = (|| Arc::clone(&node.engine.replicas), || Arc::clone(&node.engine.clock));
     let intervals = &node.config.intervals;
-    let cluster_id = identity.cluster_id.clone();
     let unreachable = Arc::clone(node.engine.replicas.unreachable());
     let health = HealthSources { problems: Arc::clone(&node.engine.problems), unreachable };
     let (beats, heartbeats) = Heartbeats::new(
@@ -304,7 +306,6 @@ fn spawn_tasks(
     let (access, stopped) = (Arc::clone(&node.access), shutdown());
     supervisor.spawn_critical("audit", async move { access.audit().log_counts(&stopped).await });
     supervisor.spawn_critical("saved-metadata", save_metadata(replicas(), shutdown()));
-    supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));
     let logs = Arc::clone(node.engine.replicas.logs());
     supervisor.spawn_critical(
         "housekeeping",
@@ -320,12 +321,19 @@ fn spawn_tasks(
         node.engine.bulk_reads.start_monitor();
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
-    supervisor.spawn_critical("isr", isr::run(Arc::clone(node)));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&node.engine)));
-    supervisor.spawn_critical("scan", repair::scan(Arc::clone(&node.engine), node.config.scan_rate));
     supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(node)));
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&node.engine)));
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(node)));
+}
+
+/// Starts the background tasks that must be fast.
+fn spawn_replication_tasks(supervisor: &Supervisor, node: &Arc<Node>, cluster_id: ClusterId) {
+    let shutdown = || node.engine.shutdown.clone();
+    let (replicas, clock) = (|| Arc::clone(&node.engine.replicas), || Arc::clone(&node.engine.clock));
+    supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));
+    supervisor.spawn_critical("isr", isr::run(Arc::clone(node)));
+    supervisor.spawn_critical("scan", repair::scan(Arc::clone(&node.engine), node.config.scan_rate));
     let seams = FollowerContext {
         me: node.config.node_id,
         cluster_id,

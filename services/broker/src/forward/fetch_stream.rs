@@ -3,12 +3,13 @@
 
 use super::relay::{Relay, Skips};
 use super::skip_notices::SkipNotices;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::read::fetch::MAX_PARTITIONS;
 use crate::read::{Format, fetch_stream, read_bound};
 use crate::stopping::Stopping;
 use futures_util::future::Either;
-use futures_util::{FutureExt, Stream, StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_partition::errors;
@@ -21,13 +22,10 @@ const RECHECK: Duration = Duration::from_millis(5);
 
 /// Serves one stream. This broker's own FetchStream serves streams with `ROUTING_LEADER_ONLY` and rejects
 /// invalid ones.
-pub fn serve<S>(
+pub fn serve(
     node: Arc<Node>,
-    mut inbound: S,
-) -> impl Stream<Item = Result<v1::FetchStreamResponse, Status>>
-where
-    S: Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send + Unpin,
-{
+    mut inbound: MessageStream<v1::FetchStreamRequest>,
+) -> MessageStream<v1::FetchStreamResponse> {
     let opening = async move {
         let mut stopping = node.stopping();
         let first = tokio::select! {
@@ -47,10 +45,14 @@ where
                     Some((message.map(|data| v1::FetchStreamResponse { data: Some(data) }), relayed))
                 }))
             }
-            _ => Either::Left(fetch_stream::serve(node, stream::iter(first).chain(inbound), MAX_PARTITIONS)),
+            _ => Either::Left(fetch_stream::serve(
+                node,
+                stream::iter(first).chain(inbound).boxed(),
+                MAX_PARTITIONS,
+            )),
         }
     };
-    opening.flatten_stream()
+    opening.flatten_stream().boxed()
 }
 
 /// Whether to relay the stream. This broker's own stream reports what is wrong with an invalid `start`.
@@ -62,18 +64,15 @@ fn is_relayed(node: &Node, start: &v1::FetchStreamStart) -> bool {
         && read_bound(start.isolation_level).is_ok()
 }
 
-struct Relayed<S> {
+struct Relayed {
     relay: Relay,
     skip_notices: SkipNotices,
-    inbound: S,
+    inbound: MessageStream<v1::FetchStreamRequest>,
     stopping: Stopping,
     done: bool,
 }
 
-impl<S> Relayed<S>
-where
-    S: Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send + Unpin,
-{
+impl Relayed {
     async fn next(&mut self) -> Option<Result<v1::PartitionData, Status>> {
         while !self.done {
             let room = self.relay.has_room();

@@ -51,7 +51,7 @@ impl LeaderStream {
         let (commands, queued) = mpsc::channel(QUEUE);
         let requests = ReceiverStream::new(queued);
         let answers = if to == node.config.node_id {
-            read::fetch_stream::serve(Arc::clone(node), requests.map(Ok), MAX_PARTITIONS).boxed()
+            read::fetch_stream::serve(Arc::clone(node), requests.map(Ok).boxed(), MAX_PARTITIONS)
         } else {
             let channel = node.peers.stream(to)?;
             // The leader respects the requested chunk size, but a single batch may be larger.

@@ -34,7 +34,9 @@ impl LocalStream {
         let (requests, queued) = mpsc::channel(QUEUE);
         // Skip the first message of this stream: the client already has it.
         let answers =
-            own::serve(Arc::clone(node), ReceiverStream::new(queued), Writer::Client(access)).skip(1).boxed();
+            own::serve(Arc::clone(node), ReceiverStream::new(queued).boxed(), Writer::Client(access))
+                .skip(1)
+                .boxed();
         LocalStream { requests: Some(requests), answers }
     }
 

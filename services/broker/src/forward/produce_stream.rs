@@ -14,6 +14,7 @@ use super::produce::{is_local, produce_to_one};
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
@@ -23,7 +24,7 @@ use crate::stopping::Stopping;
 use crate::trace;
 use futures_util::future::{BoxFuture, Either, FutureExt};
 use futures_util::stream::FuturesUnordered;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use opentelemetry::trace::{FutureExt as _, SpanContext};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -35,10 +36,11 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 /// Serves one stream of a client with these rights.
-pub fn serve<S>(node: Arc<Node>, access: Access, mut inbound: S) -> impl Stream<Item = Outbound>
-where
-    S: Stream<Item = Inbound> + Send + Unpin + 'static,
-{
+pub fn serve(
+    node: Arc<Node>,
+    access: Access,
+    mut inbound: MessageStream<v1::ProduceStreamRequest>,
+) -> MessageStream<v1::ProduceStreamResponse> {
     let opened = stream::iter([Ok(own::opened(&node))]);
     let choosing = async move {
         let mut stopping = node.stopping();
@@ -48,7 +50,7 @@ where
             first = inbound.next() => first,
         };
         let any = matches!(&first, Some(Ok(request)) if is_any(request));
-        let inbound = stream::iter(first).chain(inbound);
+        let inbound = stream::iter(first).chain(inbound).boxed();
         if any {
             let state = Forwarding::new(node, access, inbound);
             Either::Right(stream::unfold(state, |mut state| async move {
@@ -60,7 +62,7 @@ where
             Either::Left(own::serve(node, inbound, Writer::Client(access)).skip(1))
         }
     };
-    opened.chain(choosing.flatten_stream())
+    opened.chain(choosing.flatten_stream()).boxed()
 }
 
 /// Whether any broker may serve the request. A commit names no routing, so the default applies.
@@ -100,10 +102,10 @@ enum State {
     Ended,
 }
 
-struct Forwarding<S> {
+struct Forwarding {
     node: Arc<Node>,
     access: Access,
-    inbound: S,
+    inbound: MessageStream<v1::ProduceStreamRequest>,
     stopping: Stopping,
     state: State,
     local: Option<LocalStream>,
@@ -119,11 +121,8 @@ struct Forwarding<S> {
     running: FuturesUnordered<BoxFuture<'static, (Key, u64, usize, PartAnswer)>>,
 }
 
-impl<S> Forwarding<S>
-where
-    S: Stream<Item = Inbound> + Send + Unpin,
-{
-    fn new(node: Arc<Node>, access: Access, inbound: S) -> Self {
+impl Forwarding {
+    fn new(node: Arc<Node>, access: Access, inbound: MessageStream<v1::ProduceStreamRequest>) -> Self {
         Forwarding {
             access,
             stopping: node.stopping(),

@@ -10,9 +10,10 @@
 
 use super::fence::Writer;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, timed_out, yield_to_transport};
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::stopping::Stopping;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::pin::Pin;
@@ -34,14 +35,15 @@ use tonic::Status;
 const MAX_WAITING: usize = 64 * 1024;
 
 /// Serves one Append stream.
-pub fn serve<S>(node: Arc<Node>, inbound: S) -> impl Stream<Item = Result<internal::AppendResponse, Status>>
-where
-    S: Stream<Item = Result<internal::AppendRequest, Status>> + Send + Unpin,
-{
+pub fn serve(
+    node: Arc<Node>,
+    inbound: MessageStream<internal::AppendRequest>,
+) -> MessageStream<internal::AppendResponse> {
     stream::unfold(Appends::new(node, inbound), |mut appends| async move {
         let message = appends.next().await?;
         Some((message, appends))
     })
+    .boxed()
 }
 
 enum Stage {
@@ -66,9 +68,9 @@ struct Waiting {
     _registrations: Vec<Registration>,
 }
 
-struct Appends<S> {
+struct Appends {
     node: Arc<Node>,
-    inbound: S,
+    inbound: MessageStream<internal::AppendRequest>,
     stage: Stage,
     // By partition number. Only partitions that this stream has written to.
     queues: BTreeMap<i32, Queue>,
@@ -84,11 +86,8 @@ struct Appends<S> {
     is_stopping: bool,
 }
 
-impl<S> Appends<S>
-where
-    S: Stream<Item = Result<internal::AppendRequest, Status>> + Send + Unpin,
-{
-    fn new(node: Arc<Node>, inbound: S) -> Self {
+impl Appends {
+    fn new(node: Arc<Node>, inbound: MessageStream<internal::AppendRequest>) -> Self {
         Appends {
             inbound,
             stage: Stage::Open,

@@ -17,11 +17,12 @@ use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, timed_out, weight, yield_to_transport};
 use crate::access::Access;
 use crate::byte_budget::Charge;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::stopping::Stopping;
 use crate::trace;
 use crate::transaction::join::{Transaction, is_ended};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use opentelemetry::trace::SpanContext;
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -35,18 +36,16 @@ use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
 /// Serves one stream with requests of that writer.
-pub fn serve<S>(
+pub fn serve(
     node: Arc<Node>,
-    inbound: S,
+    inbound: MessageStream<v1::ProduceStreamRequest>,
     writer: Writer,
-) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>>
-where
-    S: Stream<Item = Result<v1::ProduceStreamRequest, Status>> + Send + Unpin,
-{
+) -> MessageStream<v1::ProduceStreamResponse> {
     stream::unfold(ProduceStream::new(node, inbound, writer), |mut stream| async move {
         let message = stream.next().await?;
         Some((message, stream))
     })
+    .boxed()
 }
 
 enum Stage {
@@ -70,9 +69,9 @@ struct Pending {
     _registrations: Vec<Registration>,
 }
 
-struct ProduceStream<S> {
+struct ProduceStream {
     node: Arc<Node>,
-    inbound: S,
+    inbound: MessageStream<v1::ProduceStreamRequest>,
     stage: Stage,
     appender: Appender,
     joins: JoinQueue,
@@ -94,11 +93,8 @@ struct ProduceStream<S> {
     stop_deadline: Option<Instant>,
 }
 
-impl<S> ProduceStream<S>
-where
-    S: Stream<Item = Result<v1::ProduceStreamRequest, Status>> + Send + Unpin,
-{
-    fn new(node: Arc<Node>, inbound: S, writer: Writer) -> Self {
+impl ProduceStream {
+    fn new(node: Arc<Node>, inbound: MessageStream<v1::ProduceStreamRequest>, writer: Writer) -> Self {
         let waiter = Waiter::new();
         let access = match &writer {
             Writer::Client(access) => access.clone(),

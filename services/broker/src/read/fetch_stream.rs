@@ -9,11 +9,12 @@ use super::credit::Credit;
 use super::fetch::MAX_PARTITIONS;
 use super::reader::{PartitionRead, Reader};
 use super::{Amount, Format, ReadOptions, check_routing, partition_error, read_bound};
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::stopping::Stopping;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, Stream, StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,23 +29,21 @@ use tonic::Status;
 const DEFAULT_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Serves one stream that reads at most `max_partitions` partitions.
-pub fn serve<S>(
+pub fn serve(
     node: Arc<Node>,
-    inbound: S,
+    inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
-) -> impl Stream<Item = Result<v1::FetchStreamResponse, Status>>
-where
-    S: Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send + Unpin,
-{
+) -> MessageStream<v1::FetchStreamResponse> {
     stream::unfold(FetchStream::new(node, inbound, max_partitions), |mut stream| async move {
         let message = stream.next().await?;
         Some((message.map(|data| v1::FetchStreamResponse { data: Some(data) }), stream))
     })
+    .boxed()
 }
 
-struct FetchStream<S> {
+struct FetchStream {
     node: Arc<Node>,
-    inbound: S,
+    inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
     stage: Stage,
     credit: Credit,
@@ -67,11 +66,8 @@ enum Stage {
     Done,
 }
 
-impl<S> FetchStream<S>
-where
-    S: Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send + Unpin,
-{
-    fn new(node: Arc<Node>, inbound: S, max_partitions: usize) -> Self {
+impl FetchStream {
+    fn new(node: Arc<Node>, inbound: MessageStream<v1::FetchStreamRequest>, max_partitions: usize) -> Self {
         let stopping = node.stopping();
         FetchStream {
             node,

@@ -1,10 +1,11 @@
 //! `bench fetch`: measures read throughput.
 
-use super::args::{Common, FetchBench, ProduceBench};
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until, produce};
-use crate::args::IsolationArg;
+use futures_util::future::BoxFuture;
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::{Common, FetchBench, ProduceBench};
+use thalweg_cli_base::args::records::IsolationArg;
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, Client, PartitionReader, ReaderConfig, Start};
 use thalweg_core::PartitionId;
@@ -37,72 +38,74 @@ pub async fn measure(client: &Client, args: &FetchBench, topic: &BenchTopic) -> 
 }
 
 /// Reads the `available` records of a topic again and again.
-pub async fn read(
-    client: &Client,
-    args: &FetchBench,
-    topic: &BenchTopic,
+pub fn read<'a>(
+    client: &'a Client,
+    args: &'a FetchBench,
+    topic: &'a BenchTopic,
     available: u64,
-) -> Result<Report, CliError> {
-    let until = args.common.until()?;
-    let isolation = args.isolation.into();
-    let config = ReaderConfig { check_crcs: !args.skip_crc, isolation, ..ReaderConfig::default() };
-    let mut reader = client.reader(config).await.map_err(CliError::failed)?;
-    let admin = client.admin();
-    let meter = CpuMeter::start(&admin).await?;
-    let start = Instant::now();
-    let (mut records, mut bytes, mut round) = (0u64, 0u64, 0u64);
-    let (mut scratch, mut samples) = (Vec::new(), Samples::default());
-    rewind(&mut reader, topic).await?;
-    loop {
-        let finished = match until {
-            Until::Records(wanted) => records >= wanted,
-            Until::Elapsed(time) => start.elapsed() >= time,
-        };
-        if finished {
-            break;
-        }
-        if round >= available {
-            // All records were read: start again at the first one.
-            round = 0;
-            rewind(&mut reader, topic).await?;
-        }
-        if let Some(rate) = args.rate {
-            let due = start + Duration::from_secs_f64(records as f64 / rate);
-            tokio::time::sleep_until(due.into()).await;
-        }
-        let asked = Instant::now();
-        let chunk = tokio::time::timeout(STALL, reader.next())
-            .await
-            .map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?
-            .map_err(CliError::failed)?;
-        samples.add(asked.elapsed());
-        let mut count = 0u64;
-        if args.decode {
-            let mut walk = chunk.records(&mut scratch);
-            while let Some(record) = walk.next_record() {
-                let record = record.map_err(CliError::failed)?;
-                bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
-                count += 1;
+) -> BoxFuture<'a, Result<Report, CliError>> {
+    Box::pin(async move {
+        let until = args.common.until()?;
+        let isolation = args.isolation.into();
+        let config = ReaderConfig { check_crcs: !args.skip_crc, isolation, ..ReaderConfig::default() };
+        let mut reader = client.reader(config).await.map_err(CliError::failed)?;
+        let admin = client.admin();
+        let meter = CpuMeter::start(&admin).await?;
+        let start = Instant::now();
+        let (mut records, mut bytes, mut round) = (0u64, 0u64, 0u64);
+        let (mut scratch, mut samples) = (Vec::new(), Samples::default());
+        rewind(&mut reader, topic).await?;
+        loop {
+            let finished = match until {
+                Until::Records(wanted) => records >= wanted,
+                Until::Elapsed(time) => start.elapsed() >= time,
+            };
+            if finished {
+                break;
             }
-        } else {
-            for batch in BatchIter::new(&chunk.data) {
-                let batch = batch.map_err(CliError::failed)?;
-                count += u64::from(batch.header.record_count.unsigned_abs());
-                bytes += batch.bytes.len() as u64;
+            if round >= available {
+                // All records were read: start again at the first one.
+                round = 0;
+                rewind(&mut reader, topic).await?;
             }
+            if let Some(rate) = args.rate {
+                let due = start + Duration::from_secs_f64(records as f64 / rate);
+                tokio::time::sleep_until(due.into()).await;
+            }
+            let asked = Instant::now();
+            let chunk = tokio::time::timeout(STALL, reader.next())
+                .await
+                .map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?
+                .map_err(CliError::failed)?;
+            samples.add(asked.elapsed());
+            let mut count = 0u64;
+            if args.decode {
+                let mut walk = chunk.records(&mut scratch);
+                while let Some(record) = walk.next_record() {
+                    let record = record.map_err(CliError::failed)?;
+                    bytes += (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
+                    count += 1;
+                }
+            } else {
+                for batch in BatchIter::new(&chunk.data) {
+                    let batch = batch.map_err(CliError::failed)?;
+                    count += u64::from(batch.header.record_count.unsigned_abs());
+                    bytes += batch.bytes.len() as u64;
+                }
+            }
+            records += count;
+            round += count;
         }
-        records += count;
-        round += count;
-    }
-    let usage = meter.stop().await?;
-    Ok(Report {
-        case: "fetch",
-        records,
-        bytes,
-        usage,
-        latency: samples.percentiles(),
-        end_to_end: None,
-        more: Vec::new(),
+        let usage = meter.stop().await?;
+        Ok(Report {
+            case: "fetch",
+            records,
+            bytes,
+            usage,
+            latency: samples.percentiles(),
+            end_to_end: None,
+            more: Vec::new(),
+        })
     })
 }
 

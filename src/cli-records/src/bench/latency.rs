@@ -1,10 +1,11 @@
 //! `bench latency`: measures the time from sending a record to its acknowledgement, and to a waiting reader.
 
-use super::args::LatencyBench;
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until};
+use futures_util::future::BoxFuture;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::LatencyBench;
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, Client, RawProduceStream, ReaderConfig, Start};
 use thalweg_core::batch::{BatchBuilder, ProducerStamp};
@@ -131,35 +132,37 @@ impl Load {
         Ok(Load { stream, batch, until, rate, in_flight: args.in_flight })
     }
 
-    async fn run(&mut self) -> Result<Run, CliError> {
-        let start = Instant::now();
-        let mut pending: VecDeque<Instant> = VecDeque::with_capacity(self.in_flight);
-        let (mut run, mut sent) = (Run::default(), 0u64);
-        loop {
-            let more = match self.until {
-                Until::Records(records) => sent < records,
-                Until::Elapsed(time) => start.elapsed() < time,
-            };
-            if more && pending.len() < self.in_flight {
-                if let Some(rate) = self.rate {
-                    let due = start + Duration::from_secs_f64(sent as f64 / rate);
-                    if pending.is_empty() && due > Instant::now() {
-                        tokio::time::sleep_until(due.into()).await;
+    fn run(&mut self) -> BoxFuture<'_, Result<Run, CliError>> {
+        Box::pin(async move {
+            let start = Instant::now();
+            let mut pending: VecDeque<Instant> = VecDeque::with_capacity(self.in_flight);
+            let (mut run, mut sent) = (Run::default(), 0u64);
+            loop {
+                let more = match self.until {
+                    Until::Records(records) => sent < records,
+                    Until::Elapsed(time) => start.elapsed() < time,
+                };
+                if more && pending.len() < self.in_flight {
+                    if let Some(rate) = self.rate {
+                        let due = start + Duration::from_secs_f64(sent as f64 / rate);
+                        if pending.is_empty() && due > Instant::now() {
+                            tokio::time::sleep_until(due.into()).await;
+                        }
                     }
+                    pending.push_back(Instant::now());
+                    self.stream.send(self.batch.clone()).await.map_err(CliError::failed)?;
+                    sent += 1;
+                    continue;
                 }
-                pending.push_back(Instant::now());
-                self.stream.send(self.batch.clone()).await.map_err(CliError::failed)?;
-                sent += 1;
-                continue;
+                let Some(begun) = pending.pop_front() else { return Ok(run) };
+                let ack = self.stream.next_ack().await.map_err(CliError::failed)?;
+                run.samples.add(begun.elapsed());
+                if self.in_flight == 1 {
+                    run.sent_at.push((ack.base_offset, begun));
+                }
+                run.acknowledged += 1;
             }
-            let Some(begun) = pending.pop_front() else { return Ok(run) };
-            let ack = self.stream.next_ack().await.map_err(CliError::failed)?;
-            run.samples.add(begun.elapsed());
-            if self.in_flight == 1 {
-                run.sent_at.push((ack.base_offset, begun));
-            }
-            run.acknowledged += 1;
-        }
+        })
     }
 }
 
@@ -170,26 +173,32 @@ struct Reader {
 }
 
 impl Reader {
-    async fn start(client: &Client, topic: &str, partition: PartitionId) -> Result<Reader, CliError> {
-        let fresh = client.fresh().await.map_err(CliError::failed)?;
-        let mut reader = fresh.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
-        reader.assign(topic, partition, Start::Latest).await.map_err(CliError::failed)?;
-        // Unbounded, but the run is short and each record adds one small entry.
-        let (sender, arrivals) = mpsc::unbounded_channel();
-        let task = tokio::spawn(async move {
-            loop {
-                let chunk = reader.next().await.map_err(CliError::failed)?;
-                let now = Instant::now();
-                let mut offset = chunk.first_wanted;
-                while offset < chunk.next_offset {
-                    if sender.send((offset, now)).is_err() {
-                        return Ok(());
+    fn start<'a>(
+        client: &'a Client,
+        topic: &'a str,
+        partition: PartitionId,
+    ) -> BoxFuture<'a, Result<Reader, CliError>> {
+        Box::pin(async move {
+            let fresh = client.fresh().await.map_err(CliError::failed)?;
+            let mut reader = fresh.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
+            reader.assign(topic, partition, Start::Latest).await.map_err(CliError::failed)?;
+            // Unbounded, but the run is short and each record adds one small entry.
+            let (sender, arrivals) = mpsc::unbounded_channel();
+            let task = tokio::spawn(async move {
+                loop {
+                    let chunk = reader.next().await.map_err(CliError::failed)?;
+                    let now = Instant::now();
+                    let mut offset = chunk.first_wanted;
+                    while offset < chunk.next_offset {
+                        if sender.send((offset, now)).is_err() {
+                            return Ok(());
+                        }
+                        offset = offset.advance(1);
                     }
-                    offset = offset.advance(1);
                 }
-            }
-        });
-        Ok(Reader { arrivals, task })
+            });
+            Ok(Reader { arrivals, task })
+        })
     }
 
     /// Returns the times from sending to arrival.

@@ -1,7 +1,6 @@
 //! `bench limits`: measures what this machine can do without a broker. The suite compares its results with
 //! these figures.
 
-use super::args::LimitsBench;
 use super::report::Samples;
 use serde_json::json;
 use std::fs::{File, OpenOptions};
@@ -11,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::LimitsBench;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};
 use thalweg_cli_base::output::{print_json, print_line};

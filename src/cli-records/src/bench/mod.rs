@@ -1,6 +1,8 @@
 //! `thalweg bench`: measures a cluster from the client side, and compares it with the limits of the machine.
+//!
+//! Code that runs during a measurement must be in a plain function or in a boxed future. The everyday build
+//! compiles an `async fn` that the binary awaits without optimisation (ADR 24).
 
-pub mod args;
 mod fetch;
 mod group;
 mod latency;
@@ -11,19 +13,13 @@ mod scale;
 mod suite;
 mod unary;
 
-use args::{BenchArgs, BenchCommand, Common};
-use std::time::Duration;
+use thalweg_cli_base::args::bench::{BenchArgs, BenchCommand, Common, Until};
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
 use thalweg_client::{Client, NewTopic};
 
-/// Default duration of a benchmark, in seconds.
-const DEFAULT_SECONDS: f64 = 10.0;
-/// Maximum of `--record-size`.
-const MAX_RECORD_SIZE: usize = 64 << 20;
-
-/// Runs a subcommand.
+/// Runs `thalweg bench`.
 pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
     match args.command {
         BenchCommand::Produce(args) => produce::run(&connect(global).await?, &args).await?.print(global),
@@ -35,44 +31,6 @@ pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
         BenchCommand::Scale(args) => scale::run(global, &args).await,
         BenchCommand::Limits(args) => limits::run(global, &args),
         BenchCommand::Suite(args) => suite::run(global, &args).await,
-    }
-}
-
-/// When a benchmark ends.
-#[derive(Debug, Clone, Copy)]
-pub enum Until {
-    /// After this number of records.
-    Records(u64),
-    /// After this time.
-    Elapsed(Duration),
-}
-
-impl Common {
-    /// Returns when the benchmark ends.
-    pub fn until(&self) -> Result<Until, CliError> {
-        match (self.records, self.seconds) {
-            (Some(records), _) => Ok(Until::Records(records)),
-            (None, seconds) => {
-                let seconds = seconds.unwrap_or(DEFAULT_SECONDS);
-                if !(0.01..=86_400.0).contains(&seconds) {
-                    return Err(CliError::usage("--seconds must be between 0.01 and 86400"));
-                }
-                Ok(Until::Elapsed(Duration::from_secs_f64(seconds)))
-            }
-        }
-    }
-
-    /// Returns the value of every record. The bytes can be compressed, but not to almost nothing.
-    pub fn value(&self) -> Result<Vec<u8>, CliError> {
-        if self.record_size > MAX_RECORD_SIZE {
-            return Err(CliError::usage(format_args!("--record-size cannot be above {MAX_RECORD_SIZE}")));
-        }
-        let mut state = 0x9e37_79b9_7f4a_7c15u64;
-        let next = |state: &mut u64| {
-            *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            b"0123456789abcdef"[(*state >> 60) as usize]
-        };
-        Ok((0..self.record_size).map(|_| next(&mut state)).collect())
     }
 }
 

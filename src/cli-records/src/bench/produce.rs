@@ -1,10 +1,11 @@
 //! `bench produce`: measures write throughput.
 
-use super::args::ProduceBench;
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until};
+use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::ProduceBench;
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, Client, Producer, ProducerConfig, ProducerRecord, SendError};
 
@@ -91,58 +92,60 @@ pub async fn measure(client: &Client, args: &ProduceBench, topic: &str) -> Resul
     })
 }
 
-async fn send_all(
-    producer: &Producer,
-    topic: &str,
-    value: &[u8],
+fn send_all<'a>(
+    producer: &'a Producer,
+    topic: &'a str,
+    value: &'a [u8],
     until: Until,
     rate: Option<f64>,
-    samples: &Arc<Mutex<Samples>>,
-) -> Result<u64, CliError> {
-    let start = Instant::now();
-    let record = ProducerRecord {
-        topic,
-        partition: None,
-        key: None,
-        value: Some(value),
-        headers: &[],
-        timestamp: None,
-    };
-    let mut sent = 0u64;
-    loop {
-        let done = match until {
-            Until::Records(records) => sent >= records,
-            Until::Elapsed(time) => {
-                (rate.is_some() || sent.is_multiple_of(CLOCK_EVERY)) && start.elapsed() >= time
-            }
+    samples: &'a Arc<Mutex<Samples>>,
+) -> BoxFuture<'a, Result<u64, CliError>> {
+    Box::pin(async move {
+        let start = Instant::now();
+        let record = ProducerRecord {
+            topic,
+            partition: None,
+            key: None,
+            value: Some(value),
+            headers: &[],
+            timestamp: None,
         };
-        if done {
-            return Ok(sent);
-        }
-        if let Some(rate) = rate {
-            let due = start + Duration::from_secs_f64(sent as f64 / rate);
-            if due > Instant::now() {
-                tokio::time::sleep_until(due.into()).await;
-            }
-        }
-        if rate.is_some() || sent.is_multiple_of(SAMPLE_EVERY) {
-            let (begun, samples) = (Instant::now(), Arc::clone(samples));
-            let timed = move |outcome: Result<_, _>| {
-                if outcome.is_ok() {
-                    samples.lock().unwrap_or_else(PoisonError::into_inner).add(begun.elapsed());
+        let mut sent = 0u64;
+        loop {
+            let done = match until {
+                Until::Records(records) => sent >= records,
+                Until::Elapsed(time) => {
+                    (rate.is_some() || sent.is_multiple_of(CLOCK_EVERY)) && start.elapsed() >= time
                 }
             };
-            producer.send_with(record, timed).await.map_err(CliError::failed)?;
-        } else {
-            // Drop the delivery future: the producer counts failed records.
-            match producer.try_send(record) {
-                Ok(_) => {}
-                Err(SendError::BufferFull { .. } | SendError::MetadataNotReady { .. }) => {
-                    drop(producer.send(record).await.map_err(CliError::failed)?);
-                }
-                Err(error) => return Err(CliError::failed(error)),
+            if done {
+                return Ok(sent);
             }
+            if let Some(rate) = rate {
+                let due = start + Duration::from_secs_f64(sent as f64 / rate);
+                if due > Instant::now() {
+                    tokio::time::sleep_until(due.into()).await;
+                }
+            }
+            if rate.is_some() || sent.is_multiple_of(SAMPLE_EVERY) {
+                let (begun, samples) = (Instant::now(), Arc::clone(samples));
+                let timed = move |outcome: Result<_, _>| {
+                    if outcome.is_ok() {
+                        samples.lock().unwrap_or_else(PoisonError::into_inner).add(begun.elapsed());
+                    }
+                };
+                producer.send_with(record, timed).await.map_err(CliError::failed)?;
+            } else {
+                // Drop the delivery future: the producer counts failed records.
+                match producer.try_send(record) {
+                    Ok(_) => {}
+                    Err(SendError::BufferFull { .. } | SendError::MetadataNotReady { .. }) => {
+                        drop(producer.send(record).await.map_err(CliError::failed)?);
+                    }
+                    Err(error) => return Err(CliError::failed(error)),
+                }
+            }
+            sent += 1;
         }
-        sent += 1;
-    }
+    })
 }

@@ -3,12 +3,12 @@
 
 mod beside;
 
-use super::args::ScaleBench;
 use super::report::CpuMeter;
 use beside::{BesideData, Latencies, P99};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::ScaleBench;
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};

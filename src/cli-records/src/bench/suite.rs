@@ -4,12 +4,12 @@
 mod replicated;
 pub mod transactions;
 
-use super::args::{Common, FetchBench, LatencyBench, ProduceBench, SuiteBench, UnaryBench};
 use super::limits::{self, Limits};
 use super::report::{Percentiles, Report};
 use super::{BenchTopic, fetch, latency, produce, unary};
-use crate::args::IsolationArg;
 use serde_json::{Value, json};
+use thalweg_cli_base::args::bench::{Common, FetchBench, LatencyBench, ProduceBench, SuiteBench, UnaryBench};
+use thalweg_cli_base::args::records::IsolationArg;
 use thalweg_cli_base::connect::connect;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};

@@ -1,9 +1,10 @@
 //! `bench unary`: measures unary calls with one record each, and compares them with empty calls.
 
-use super::args::UnaryBench;
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until};
+use futures_util::future::BoxFuture;
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::UnaryBench;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
 use thalweg_client::Client;
@@ -28,63 +29,69 @@ pub async fn run(global: &Global, client: &Client, args: &UnaryBench) -> Result<
 }
 
 /// Runs the benchmark on a topic.
-pub async fn measure(
-    global: &Global,
-    client: &Client,
-    args: &UnaryBench,
-    topic: &str,
-) -> Result<Report, CliError> {
-    let value = bytes::Bytes::from(args.common.value()?);
-    let endpoint = global.bootstrap.first().ok_or_else(|| CliError::usage("--bootstrap is empty"))?;
-    let settings = Endpoint::from_shared(format!("http://{endpoint}"))
-        .map_err(|error| CliError::usage(format_args!("--bootstrap {endpoint}: {error}")))?
-        .timeout(Duration::from_secs(30));
-    let dialer = Dialer::tcp().with_tls(global.tls.client()?);
-    let channel = dialer.connect(settings, endpoint).await.map_err(CliError::failed)?;
-    let until = args.common.until()?;
-    let empty_rate = empty_calls(&channel, args.callers, until).await?;
+pub fn measure<'a>(
+    global: &'a Global,
+    client: &'a Client,
+    args: &'a UnaryBench,
+    topic: &'a str,
+) -> BoxFuture<'a, Result<Report, CliError>> {
+    Box::pin(async move {
+        let value = bytes::Bytes::from(args.common.value()?);
+        let endpoint = global.bootstrap.first().ok_or_else(|| CliError::usage("--bootstrap is empty"))?;
+        let settings = Endpoint::from_shared(format!("http://{endpoint}"))
+            .map_err(|error| CliError::usage(format_args!("--bootstrap {endpoint}: {error}")))?
+            .timeout(Duration::from_secs(30));
+        let dialer = Dialer::tcp().with_tls(global.tls.client()?);
+        let channel = dialer.connect(settings, endpoint).await.map_err(CliError::failed)?;
+        let until = args.common.until()?;
+        let empty_rate = empty_calls(&channel, args.callers, until).await?;
 
-    let admin = client.admin();
-    let meter = CpuMeter::start(&admin).await?;
-    let acks = match args.acks {
-        thalweg_client::Acks::None => proto::Acks::None,
-        thalweg_client::Acks::Leader => proto::Acks::Leader,
-        thalweg_client::Acks::All => proto::Acks::All,
-    };
-    let request = proto::ProduceRequest {
-        topic: topic.to_owned(),
-        payload: Some(proto::produce_request::Payload::Records(proto::RecordSet {
-            records: vec![proto::Record { value: Some(value.clone()), ..Default::default() }],
-        })),
-        acks: acks as i32,
-        ..Default::default()
-    };
-    let produce =
-        || ProduceCall { producer: ProducerServiceClient::new(channel.clone()), request: request.clone() };
-    let (records, samples) = call_all(args.callers, until, produce).await?;
-    let usage = meter.stop().await?;
-    let rate = records as f64 / usage.seconds;
-    Ok(Report {
-        case: "unary",
-        records,
-        bytes: records * value.len() as u64,
-        usage,
-        latency: samples.percentiles(),
-        end_to_end: None,
-        more: vec![("empty_calls_per_second", empty_rate), ("ratio_to_empty_calls", rate / empty_rate)],
+        let admin = client.admin();
+        let meter = CpuMeter::start(&admin).await?;
+        let acks = match args.acks {
+            thalweg_client::Acks::None => proto::Acks::None,
+            thalweg_client::Acks::Leader => proto::Acks::Leader,
+            thalweg_client::Acks::All => proto::Acks::All,
+        };
+        let request = proto::ProduceRequest {
+            topic: topic.to_owned(),
+            payload: Some(proto::produce_request::Payload::Records(proto::RecordSet {
+                records: vec![proto::Record { value: Some(value.clone()), ..Default::default() }],
+            })),
+            acks: acks as i32,
+            ..Default::default()
+        };
+        let produce = || ProduceCall {
+            producer: ProducerServiceClient::new(channel.clone()),
+            request: request.clone(),
+        };
+        let (records, samples) = call_all(args.callers, until, produce).await?;
+        let usage = meter.stop().await?;
+        let rate = records as f64 / usage.seconds;
+        Ok(Report {
+            case: "unary",
+            records,
+            bytes: records * value.len() as u64,
+            usage,
+            latency: samples.percentiles(),
+            end_to_end: None,
+            more: vec![("empty_calls_per_second", empty_rate), ("ratio_to_empty_calls", rate / empty_rate)],
+        })
     })
 }
 
 /// Returns the rate of empty calls, which depends on the machine and not on the broker's work. Takes half the
 /// time of the benchmark itself.
-pub async fn empty_calls(channel: &Channel, callers: usize, until: Until) -> Result<f64, CliError> {
-    let half = match until {
-        Until::Elapsed(time) => time / 2,
-        Until::Records(_) => Duration::from_secs(5),
-    };
-    let call = || EmptyCall(tonic::client::Grpc::new(channel.clone()));
-    let (calls, _) = call_all(callers, Until::Elapsed(half), call).await?;
-    Ok(calls as f64 / half.as_secs_f64())
+pub fn empty_calls(channel: &Channel, callers: usize, until: Until) -> BoxFuture<'_, Result<f64, CliError>> {
+    Box::pin(async move {
+        let half = match until {
+            Until::Elapsed(time) => time / 2,
+            Until::Records(_) => Duration::from_secs(5),
+        };
+        let call = || EmptyCall(tonic::client::Grpc::new(channel.clone()));
+        let (calls, _) = call_all(callers, Until::Elapsed(half), call).await?;
+        Ok(calls as f64 / half.as_secs_f64())
+    })
 }
 
 /// Runs `callers` tasks that call in a loop. Returns the number of calls and the duration of each.

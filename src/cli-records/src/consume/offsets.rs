@@ -1,6 +1,6 @@
 //! Formats the records of `__consumer_offsets` as text and JSON.
 
-use crate::format::bytes_json;
+use crate::json::bytes_json;
 use serde_json::{Map, Value, json};
 use thalweg_core::batch::RecordView;
 use thalweg_core::group::records::RecordError;

@@ -1,12 +1,13 @@
 //! Prints records.
 
 use super::offsets;
-use crate::args::{ConsumeArgs, Formatter};
-use crate::format::{Format, record_json};
+use crate::json::record_json;
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::records::{ConsumeArgs, Formatter};
 use thalweg_cli_base::error::CliError;
+use thalweg_cli_base::format::Format;
 use thalweg_cli_base::global::{Global, OutputFormat};
 use thalweg_client::Chunk;
 use thalweg_core::Offset;

@@ -1,6 +1,5 @@
 //! Reads the records of `produce` from files and standard input.
 
-use crate::args::{InputFormat, ProduceArgs};
 use crate::exported::{self, Exported, is_export};
 use crate::lines::LineSplitter;
 use indicatif::ProgressBar;
@@ -10,6 +9,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use thalweg_cli_base::args::records::{InputFormat, ProduceArgs};
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Header, ProducerRecord, TopicMetadata};
 use tokio::sync::mpsc;

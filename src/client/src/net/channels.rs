@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use thalweg_tls::Tls;
+use thalweg_channel::{ByteStream, ChannelConnector, Opening};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
@@ -114,14 +114,28 @@ impl Channels {
         if let Some(channel) = open.get(&(purpose, Arc::clone(endpoint))) {
             return Ok(channel.clone());
         }
-        let channel = self.endpoint(purpose, endpoint)?.connect_with_connector_lazy(Bridge {
-            connector: Arc::clone(&self.connector),
-            endpoint: Arc::clone(endpoint),
-            timeout: self.config.connect_timeout.min(MAX_DIAL),
-            tls: self.config.tls.clone(),
-        });
+        let channel = self.connector_to(endpoint).connect_lazy(&self.endpoint(purpose, endpoint)?);
         open.insert((purpose, Arc::clone(endpoint)), channel.clone());
         Ok(channel)
+    }
+
+    fn connector_to(&self, endpoint: &Arc<str>) -> ChannelConnector {
+        let (connector, tls) = (Arc::clone(&self.connector), self.config.tls.clone());
+        let open = Box::new(move |endpoint: Arc<str>| -> Opening {
+            let (connector, tls) = (Arc::clone(&connector), tls.clone());
+            Box::pin(async move {
+                let stream: Box<dyn ByteStream> = match tls {
+                    Some(tls) => Box::new(tls.connect(&endpoint, || connector.connect(&endpoint)).await?),
+                    None => Box::new(connector.connect(&endpoint).await?),
+                };
+                Ok(stream)
+            })
+        });
+        ChannelConnector {
+            address: Arc::clone(endpoint),
+            timeout: self.config.connect_timeout.min(MAX_DIAL),
+            open,
+        }
     }
 
     fn endpoint(&self, purpose: Purpose, endpoint: &str) -> Result<Endpoint, ConfigError> {
@@ -152,15 +166,6 @@ impl Channels {
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true))
     }
-}
-
-/// Adapts a [`Connector`] to the `tower` service that tonic needs.
-#[derive(Clone)]
-struct Bridge {
-    connector: Arc<dyn Connector>,
-    endpoint: Arc<str>,
-    timeout: Duration,
-    tls: Option<Tls>,
 }
 
 // === impl BrokerChannel ===
@@ -250,35 +255,6 @@ impl Connector for TcpConnector {
             let stream = tokio::net::TcpStream::connect(endpoint).await?;
             stream.set_nodelay(true)?;
             Ok(BoxedIo::new(stream))
-        })
-    }
-}
-
-// === impl Bridge ===
-
-impl tower::Service<Uri> for Bridge {
-    type Response = hyper_util::rt::TokioIo<BoxedIo>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let Bridge { connector, endpoint, timeout, tls } = self.clone();
-        let connecting = async move {
-            match tls {
-                Some(tls) => tls.connect(&endpoint, || connector.connect(&endpoint)).await.map(BoxedIo::new),
-                None => connector.connect(&endpoint).await,
-            }
-        };
-        let endpoint = Arc::clone(&self.endpoint);
-        Box::pin(async move {
-            match tokio::time::timeout(timeout, connecting).await {
-                Ok(io) => io.map(hyper_util::rt::TokioIo::new),
-                Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("{endpoint} did not answer"))),
-            }
         })
     }
 }

@@ -12,6 +12,7 @@ use super::ids::{GroupId, InstanceId, MemberEpoch, MemberId};
 use super::offset_value::{decode_offset, encode_offset};
 use super::pending::PendingOffset;
 use super::state::{Attempt, CommittedOffset, Current, Partitions, Subscription};
+use crate::msgpack;
 use crate::{PartitionId, Timestamp, TopicId, TopicName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -253,10 +254,7 @@ impl From<StoredCurrent> for Current {
 
 pub(super) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![VALUE_FORMAT];
-    // Erased types, as in the codec of the metadata.
-    let value: &dyn erased_serde::Serialize = value;
-    rmp_serde::encode::write_named(&mut bytes, value)
-        .expect("writing to memory cannot fail, and every sequence of ours knows its length");
+    msgpack::write(&mut bytes, value);
     bytes
 }
 
@@ -265,12 +263,9 @@ pub(super) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError
         return Err(RecordError::Malformed("a value is too long"));
     }
     match bytes.split_first() {
-        Some((&VALUE_FORMAT, body)) => {
-            let mut from = rmp_serde::Deserializer::from_read_ref(body);
-            let value =
-                erased_serde::deserialize(&mut <dyn erased_serde::Deserializer<'_>>::erase(&mut from));
-            value.map_err(|_| RecordError::Malformed("a value does not decode"))
-        }
+        Some((&VALUE_FORMAT, body)) => msgpack::read(body)
+            .map(|(value, _)| value)
+            .map_err(|_| RecordError::Malformed("a value does not decode")),
         _ => Err(RecordError::Malformed("the format of a value")),
     }
 }

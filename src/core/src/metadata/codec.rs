@@ -10,12 +10,12 @@ use super::invariants::{self, Violation};
 use super::shards::{CoordinatorRegistration, ShardLease};
 use crate::access::{AccessImage, StoredAccess};
 use crate::config::{Overrides, TopicConfig};
+use crate::msgpack;
 use crate::{ClusterId, MetadataVersion, NodeId, TopicId, TopicName, TopicPartition};
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::Cursor;
 use std::sync::Arc;
 
 /// The first byte of an encoded command.
@@ -40,10 +40,6 @@ const SHORT_ARRAY: u8 = 0x90;
 const MAX_SHORT_LEN: u8 = 0x0f;
 const ARRAY_16: u8 = 0xdc;
 const ARRAY_32: u8 = 0xdd;
-
-/// The maximum nesting depth of values. Our values need less than half of it. The default limit of the
-/// library (1,024) can overflow a thread's stack.
-const MAX_DEPTH: usize = 32;
 
 /// The bytes are not a valid command or image of this version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -140,7 +136,7 @@ pub fn encode_image_parts(image: MetadataImage) -> impl Iterator<Item = Vec<u8>>
                 partitions: topic.partitions.clone(),
                 configured: topic.configured,
             };
-            encode_value(&mut part, &stored);
+            msgpack::write(&mut part, &stored);
             last = Some(topic.name.clone());
             if part.len() >= IMAGE_PART_BYTES {
                 return Some(part);
@@ -154,7 +150,7 @@ pub fn encode_image_parts(image: MetadataImage) -> impl Iterator<Item = Vec<u8>>
 /// Encodes what comes before and after the topics. Together with them it is one map, as [`StoredImage`] reads it.
 fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
     let (mut first, mut rest) = (Vec::new(), Vec::new());
-    encode_value(
+    msgpack::write(
         &mut first,
         &FirstFields {
             version: image.version,
@@ -164,7 +160,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             brokers: image.brokers().collect(),
         },
     );
-    encode_value(
+    msgpack::write(
         &mut rest,
         &LastFields {
             controllers: image.controllers().collect(),
@@ -180,7 +176,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
     debug_assert!(fields <= MAX_SHORT_LEN);
     let mut head = vec![IMAGE_FORMAT, SHORT_MAP | fields];
     head.extend_from_slice(&first[1..]);
-    encode_value(&mut head, &"topics");
+    msgpack::write(&mut head, &"topics");
     let count = image.topics.len();
     match (u8::try_from(count), u16::try_from(count)) {
         (Ok(count), _) if count <= MAX_SHORT_LEN => head.push(SHORT_ARRAY | count),
@@ -323,15 +319,8 @@ struct StoredTopic {
 
 fn encode<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
     let mut bytes = vec![format];
-    encode_value(&mut bytes, value);
+    msgpack::write(&mut bytes, value);
     bytes
-}
-
-fn encode_value<T: Serialize>(bytes: &mut Vec<u8>, value: &T) {
-    // Erased types: otherwise the compiler translates all of MessagePack again for each type of the metadata.
-    let value: &dyn erased_serde::Serialize = value;
-    rmp_serde::encode::write_named(bytes, value)
-        .expect("writing to memory cannot fail, and every map of ours knows its length");
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8], known: u8, limit: usize) -> Result<T, CodecError> {
@@ -342,13 +331,8 @@ fn decode<T: DeserializeOwned>(bytes: &[u8], known: u8, limit: usize) -> Result<
     if format != known {
         return Err(CodecError::UnknownFormat { format, known });
     }
-    // Lengths in the input cannot be trusted. serde allocates at most 1 MiB before it has read the elements.
-    let mut from = rmp_serde::Deserializer::new(Cursor::new(body));
-    from.set_max_depth(MAX_DEPTH);
-    let value = erased_serde::deserialize(&mut <dyn erased_serde::Deserializer<'_>>::erase(&mut from));
-    let value = value.map_err(|error| CodecError::Malformed(error.to_string()))?;
-    match from.position() as usize {
-        end if end == body.len() => Ok(value),
-        end => Err(CodecError::Malformed(format!("{} bytes follow the value", body.len() - end))),
+    match msgpack::read(body).map_err(|error| CodecError::Malformed(error.to_string()))? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(CodecError::Malformed(format!("{} bytes follow the value", rest.len()))),
     }
 }

@@ -17,12 +17,14 @@
 
 mod batched;
 mod os;
+#[cfg(feature = "sim-storage")]
 mod sim;
 #[cfg(test)]
 mod suite;
 
 pub(crate) use batched::BatchedStorage;
 pub use os::OsStorage;
+#[cfg(feature = "sim-storage")]
 pub use sim::{DiskCopy, FaultError, OpKind, PowerCut, SimStorage, is_power_cut};
 
 use std::fmt::Debug;

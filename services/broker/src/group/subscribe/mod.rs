@@ -18,8 +18,9 @@ mod progress;
 
 use super::options::Options;
 use crate::coordinator::Caller;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
-use futures_util::{Stream, StreamExt};
+use futures_util::StreamExt;
 use member::StreamMember;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,14 +45,11 @@ const DEFAULT_CHUNK_BYTES: u32 = 1024 * 1024;
 type Out = mpsc::Sender<Result<v1::SubscribeResponse, Status>>;
 
 /// Serves one stream of this client.
-pub fn serve<S>(
+pub fn serve(
     node: Arc<Node>,
     caller: Caller,
-    inbound: S,
-) -> impl Stream<Item = Result<v1::SubscribeResponse, Status>> + use<S>
-where
-    S: Stream<Item = Result<v1::SubscribeRequest, Status>> + Send + Unpin + 'static,
-{
+    inbound: MessageStream<v1::SubscribeRequest>,
+) -> MessageStream<v1::SubscribeResponse> {
     let (out, answers) = mpsc::channel(QUEUED_MESSAGES);
     tokio::spawn(async move {
         // If the client disconnects, the member stays in the group until its session expires. The client may
@@ -68,13 +66,15 @@ where
             let _ = tokio::time::timeout(FLUSH_TIMEOUT, out.send(Err(status))).await;
         }
     });
-    ReceiverStream::new(answers)
+    ReceiverStream::new(answers).boxed()
 }
 
-async fn run<S>(node: Arc<Node>, caller: Caller, mut inbound: S, out: &Out) -> Result<(), Status>
-where
-    S: Stream<Item = Result<v1::SubscribeRequest, Status>> + Send + Unpin,
-{
+async fn run(
+    node: Arc<Node>,
+    caller: Caller,
+    mut inbound: MessageStream<v1::SubscribeRequest>,
+    out: &Out,
+) -> Result<(), Status> {
     let mut stopping = node.stopping();
     let first = tokio::select! {
         biased;
@@ -161,10 +161,9 @@ fn check(node: &Node, start: v1::SubscribeStart) -> Result<(CheckedStart, v1::Fe
     Ok((CheckedStart { options, revoke_timeout }, fetch))
 }
 
-async fn next_command<S>(inbound: &mut Option<S>) -> Option<Result<v1::SubscribeRequest, Status>>
-where
-    S: Stream<Item = Result<v1::SubscribeRequest, Status>> + Send + Unpin,
-{
+async fn next_command(
+    inbound: &mut Option<MessageStream<v1::SubscribeRequest>>,
+) -> Option<Result<v1::SubscribeRequest, Status>> {
     let Some(stream) = inbound else { return std::future::pending().await };
     let received = stream.next().await;
     if received.is_none() {

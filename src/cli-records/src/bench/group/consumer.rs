@@ -1,11 +1,12 @@
 //! `bench group consumer`: measures one consumer of the SDK, and compares it with `bench fetch`.
 
-use super::super::args::{ConsumerBench, FetchBench};
 use super::super::report::{CpuMeter, Report, Samples};
 use super::super::{BenchTopic, Until, fetch};
 use super::{delete_groups, unique_name};
-use crate::args::IsolationArg;
+use futures_util::future::BoxFuture;
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::{ConsumerBench, FetchBench};
+use thalweg_cli_base::args::records::IsolationArg;
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, Client, Consumer, ConsumerConfig, OffsetReset, Start};
 use thalweg_core::batch::BatchIter;
@@ -94,15 +95,17 @@ async fn measure(client: &Client, args: &ConsumerBench, topic: &BenchTopic) -> R
 }
 
 /// Reads the next chunk. Returns its number of records and bytes.
-async fn next(consumer: &mut Consumer) -> Result<(u64, u64), CliError> {
-    let chunk = tokio::time::timeout(STALL, consumer.next_chunk()).await;
-    let chunk = chunk.map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?;
-    let chunk = chunk.map_err(CliError::failed)?;
-    let (mut records, mut bytes) = (0, 0);
-    for batch in BatchIter::new(&chunk.data) {
-        let batch = batch.map_err(CliError::failed)?;
-        records += u64::from(batch.header.record_count.unsigned_abs());
-        bytes += batch.bytes.len() as u64;
-    }
-    Ok((records, bytes))
+fn next(consumer: &mut Consumer) -> BoxFuture<'_, Result<(u64, u64), CliError>> {
+    Box::pin(async move {
+        let chunk = tokio::time::timeout(STALL, consumer.next_chunk()).await;
+        let chunk = chunk.map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?;
+        let chunk = chunk.map_err(CliError::failed)?;
+        let (mut records, mut bytes) = (0, 0);
+        for batch in BatchIter::new(&chunk.data) {
+            let batch = batch.map_err(CliError::failed)?;
+            records += u64::from(batch.header.record_count.unsigned_abs());
+            bytes += batch.bytes.len() as u64;
+        }
+        Ok((records, bytes))
+    })
 }

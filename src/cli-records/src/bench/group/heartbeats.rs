@@ -1,13 +1,14 @@
 //! `bench group heartbeats`: measures the load of many idle members.
 
-use super::super::args::HeartbeatsBench;
 use super::super::report::{CpuMeter, Report, Samples};
 use super::member::Member;
 use super::servers::ProcessMeter;
 use super::{create_topic, delete_groups, stubs, unique_name};
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::HeartbeatsBench;
 use thalweg_cli_base::connect::refused;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
@@ -111,17 +112,19 @@ async fn measure(
     })
 }
 
-async fn run_member(mut member: Member, shared: Arc<Shared>) -> Result<(), CliError> {
-    {
-        let _turn = shared.joining.acquire().await.map_err(CliError::failed)?;
-        member.heartbeat(Duration::ZERO).await?;
-    }
-    shared.joined.fetch_add(1, Ordering::Relaxed);
-    while !shared.stop.load(Ordering::Relaxed) {
-        member.heartbeat(shared.hold).await?;
-        shared.beats.fetch_add(1, Ordering::Relaxed);
-    }
-    member.leave().await
+fn run_member(mut member: Member, shared: Arc<Shared>) -> BoxFuture<'static, Result<(), CliError>> {
+    Box::pin(async move {
+        {
+            let _turn = shared.joining.acquire().await.map_err(CliError::failed)?;
+            member.heartbeat(Duration::ZERO).await?;
+        }
+        shared.joined.fetch_add(1, Ordering::Relaxed);
+        while !shared.stop.load(Ordering::Relaxed) {
+            member.heartbeat(shared.hold).await?;
+            shared.beats.fetch_add(1, Ordering::Relaxed);
+        }
+        member.leave().await
+    })
 }
 
 fn check_members(tasks: &mut JoinSet<Result<(), CliError>>) -> Result<(), CliError> {

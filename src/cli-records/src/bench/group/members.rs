@@ -1,12 +1,13 @@
 //! `bench group members`: many members join one group; then some leave one after the other.
 
-use super::super::args::MembersBench;
 use super::super::report::{CpuMeter, Report, Samples};
 use super::member::{AssignmentChange, Member};
 use super::{create_topic, delete_groups, stubs, unique_name};
+use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::MembersBench;
 use thalweg_cli_base::connect::refused;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
@@ -133,44 +134,46 @@ async fn measure(
 }
 
 /// Runs a member: it follows its assignment until it must leave.
-async fn run_member(
+fn run_member(
     mut member: Member,
     index: usize,
     ownership: Shared,
     mut leaving: watch::Receiver<Option<usize>>,
-) -> Result<(), CliError> {
-    let note = |moved: AssignmentChange, joins: bool| {
-        let now = Instant::now();
-        with_ownership(&ownership, |ownership| {
-            if joins {
-                ownership.joined += 1;
-                ownership.last_join = Some(now);
-            }
-            if !moved.gained.is_empty() || !moved.given_up.is_empty() {
-                ownership.last_move = Some(now);
-            }
-            ownership.given_up += moved.given_up.len() as u64;
-            for partition in moved.given_up {
-                if ownership.owners.get(&partition) == Some(&index) {
-                    ownership.owners.remove(&partition);
+) -> BoxFuture<'static, Result<(), CliError>> {
+    Box::pin(async move {
+        let note = |moved: AssignmentChange, joins: bool| {
+            let now = Instant::now();
+            with_ownership(&ownership, |ownership| {
+                if joins {
+                    ownership.joined += 1;
+                    ownership.last_join = Some(now);
                 }
-            }
-            ownership.owners.extend(moved.gained.into_iter().map(|partition| (partition, index)));
-        });
-    };
-    note(member.heartbeat(Duration::ZERO).await?, true);
-    loop {
-        let told = |leaves: &Option<usize>| *leaves == Some(index) || *leaves == Some(usize::MAX);
-        // Cancelling the pending heartbeat is safe.
-        let moved = tokio::select! {
-            moved = member.heartbeat(HOLD) => Some(moved?),
-            told = leaving.wait_for(told) => { drop(told); None }
+                if !moved.gained.is_empty() || !moved.given_up.is_empty() {
+                    ownership.last_move = Some(now);
+                }
+                ownership.given_up += moved.given_up.len() as u64;
+                for partition in moved.given_up {
+                    if ownership.owners.get(&partition) == Some(&index) {
+                        ownership.owners.remove(&partition);
+                    }
+                }
+                ownership.owners.extend(moved.gained.into_iter().map(|partition| (partition, index)));
+            });
         };
-        match moved {
-            Some(moved) => note(moved, false),
-            None => return member.leave().await,
+        note(member.heartbeat(Duration::ZERO).await?, true);
+        loop {
+            let told = |leaves: &Option<usize>| *leaves == Some(index) || *leaves == Some(usize::MAX);
+            // Cancelling the pending heartbeat is safe.
+            let moved = tokio::select! {
+                moved = member.heartbeat(HOLD) => Some(moved?),
+                told = leaving.wait_for(told) => { drop(told); None }
+            };
+            match moved {
+                Some(moved) => note(moved, false),
+                None => return member.leave().await,
+            }
         }
-    }
+    })
 }
 
 async fn until_stable(

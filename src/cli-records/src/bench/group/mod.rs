@@ -9,7 +9,7 @@ mod servers;
 mod subscribe;
 mod subscribed_member;
 
-use super::args::GroupBench;
+use thalweg_cli_base::args::bench::GroupBench;
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::Global;
@@ -53,7 +53,7 @@ fn connection(global: &Global, endpoint: &str) -> Result<Channel, CliError> {
     dialer.channel(endpoint).map_err(|error| CliError::usage(format_args!("--bootstrap {error}")))
 }
 
-/// Returns a unique_name name.
+/// Returns a unique name.
 fn unique_name(what: &str) -> String {
     let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     format!("bench-{what}-{}-{}", std::process::id(), since_epoch.as_micros())

@@ -1,14 +1,15 @@
 //! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the deletion of
 //! segments, and compaction.
 
-use super::super::args::{Common, LatencyBench, ScaleBench};
 use super::super::fetch::STALL;
 use super::super::report::Samples;
 use super::super::{BenchTopic, latency};
 use super::{create_one, delete};
+use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::{Common, LatencyBench, ScaleBench};
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, Client, ProducerConfig, ProducerRecord, ReaderConfig, Start};
 use thalweg_core::compression::Compression;
@@ -257,27 +258,29 @@ impl Probe<'_> {
 
 /// Reads the `records` of a topic again and again, while `may_read` is true. Ends when its sender is dropped, and
 /// returns the number of bytes.
-async fn read(
-    client: &Client,
-    topic: &str,
+fn read<'a>(
+    client: &'a Client,
+    topic: &'a str,
     records: u64,
     mut may_read: watch::Receiver<bool>,
-) -> Result<u64, CliError> {
-    let client = client.fresh().await.map_err(CliError::failed)?;
-    let mut reader = client.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
-    let (mut bytes, mut is_at_end) = (0, true);
-    while may_read.wait_for(|may_read| *may_read).await.is_ok() && may_read.has_changed().is_ok() {
-        if is_at_end {
-            reader.assign(topic, PARTITION, Start::Earliest).await.map_err(CliError::failed)?;
+) -> BoxFuture<'a, Result<u64, CliError>> {
+    Box::pin(async move {
+        let client = client.fresh().await.map_err(CliError::failed)?;
+        let mut reader = client.reader(ReaderConfig::default()).await.map_err(CliError::failed)?;
+        let (mut bytes, mut is_at_end) = (0, true);
+        while may_read.wait_for(|may_read| *may_read).await.is_ok() && may_read.has_changed().is_ok() {
+            if is_at_end {
+                reader.assign(topic, PARTITION, Start::Earliest).await.map_err(CliError::failed)?;
+            }
+            let chunk = tokio::time::timeout(STALL, reader.next())
+                .await
+                .map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?
+                .map_err(CliError::failed)?;
+            bytes += chunk.data.len() as u64;
+            is_at_end = chunk.next_offset.get().unsigned_abs() >= records;
         }
-        let chunk = tokio::time::timeout(STALL, reader.next())
-            .await
-            .map_err(|_| CliError::failed(format_args!("no data for {} s", STALL.as_secs())))?
-            .map_err(CliError::failed)?;
-        bytes += chunk.data.len() as u64;
-        is_at_end = chunk.next_offset.get().unsigned_abs() >= records;
-    }
-    Ok(bytes)
+        Ok(bytes)
+    })
 }
 
 fn p99(samples: Samples) -> f64 {

@@ -1,11 +1,11 @@
 //! Benchmarks of a replicated cluster: writes, a replica that catches up, and an idle cluster.
 
-use super::super::args::{LatencyBench, ProduceBench};
 use super::super::limits::Limits;
 use super::super::report::{CpuMeter, Percentiles, Report};
 use super::super::{BenchTopic, latency, produce};
 use super::{BUFFER_MEMORY, Suite};
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::{LatencyBench, ProduceBench};
 use thalweg_cli_base::connect::refused;
 use thalweg_cli_base::error::CliError;
 use thalweg_client::{Acks, proto};

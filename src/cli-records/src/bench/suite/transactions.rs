@@ -1,12 +1,13 @@
 //! `bench transactions`: transactions, each compared with the same work without them.
 
-use super::super::args::{Common, FetchBench, TransactionsBench};
 use super::super::report::{CpuMeter, Report, Samples};
 use super::super::{BenchTopic, fetch};
 use super::{BUFFER_MEMORY, Suite};
-use crate::args::IsolationArg;
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use std::time::{Duration, Instant};
+use thalweg_cli_base::args::bench::{Common, FetchBench, TransactionsBench};
+use thalweg_cli_base::args::records::IsolationArg;
 use thalweg_cli_base::connect::{connect, refused};
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::global::{Global, OutputFormat};
@@ -157,8 +158,7 @@ impl Suite<'_> {
             while turn.elapsed() < time {
                 let begun = Instant::now();
                 if is_plain {
-                    let delivery = producer.send(record).await.map_err(CliError::failed)?;
-                    delivery.await.map_err(CliError::failed)?;
+                    write_one(&producer, record).await?;
                     plain.add(begun.elapsed());
                 } else {
                     commit_one(&mut transactional, record).await?;
@@ -317,8 +317,7 @@ impl Suite<'_> {
         for partition in 0..topic.partitions {
             let record =
                 ProducerRecord::new(&topic.name).partition(thalweg_core::PartitionId(partition as i32));
-            let delivery = producer.send(record).await.map_err(CliError::failed)?;
-            delivery.await.map_err(CliError::failed)?;
+            write_one(&producer, record).await?;
         }
         producer.close().await.map_err(CliError::failed)?;
         Ok(topic)
@@ -341,43 +340,59 @@ enum Sender<'a, 't> {
 }
 
 /// Sends a record again and again for this time. Returns how often.
-async fn send_for(to: Sender<'_, '_>, record: ProducerRecord<'_>, time: Duration) -> Result<u64, CliError> {
-    let (begun, mut sent) = (Instant::now(), 0);
-    while begun.elapsed() < time {
-        for _ in 0..CLOCK_EVERY {
-            let tried = match &to {
-                Sender::Producer(producer) => producer.try_send(record).map_err(TransactionError::from),
-                Sender::Transaction(transaction) => transaction.try_send(record),
-            };
-            match tried {
-                Ok(_) => {}
-                Err(TransactionError::Send(
-                    SendError::BufferFull { .. } | SendError::MetadataNotReady { .. },
-                )) => {
-                    let sent = match &to {
-                        Sender::Producer(producer) => {
-                            producer.send(record).await.map_err(TransactionError::from)
-                        }
-                        Sender::Transaction(transaction) => transaction.send(record).await,
-                    };
-                    drop(sent.map_err(CliError::failed)?);
+fn send_for<'a>(
+    to: Sender<'a, '_>,
+    record: ProducerRecord<'a>,
+    time: Duration,
+) -> BoxFuture<'a, Result<u64, CliError>> {
+    Box::pin(async move {
+        let (begun, mut sent) = (Instant::now(), 0);
+        while begun.elapsed() < time {
+            for _ in 0..CLOCK_EVERY {
+                let tried = match &to {
+                    Sender::Producer(producer) => producer.try_send(record).map_err(TransactionError::from),
+                    Sender::Transaction(transaction) => transaction.try_send(record),
+                };
+                match tried {
+                    Ok(_) => {}
+                    Err(TransactionError::Send(
+                        SendError::BufferFull { .. } | SendError::MetadataNotReady { .. },
+                    )) => {
+                        let sent = match &to {
+                            Sender::Producer(producer) => {
+                                producer.send(record).await.map_err(TransactionError::from)
+                            }
+                            Sender::Transaction(transaction) => transaction.send(record).await,
+                        };
+                        drop(sent.map_err(CliError::failed)?);
+                    }
+                    Err(error) => return Err(CliError::failed(error)),
                 }
-                Err(error) => return Err(CliError::failed(error)),
+                sent += 1;
             }
-            sent += 1;
         }
-    }
-    Ok(sent)
+        Ok(sent)
+    })
+}
+
+/// Writes one record without a transaction, and waits for its acknowledgement.
+fn write_one<'a>(producer: &'a Producer, record: ProducerRecord<'a>) -> BoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let delivery = producer.send(record).await.map_err(CliError::failed)?;
+        delivery.await.map(drop).map_err(CliError::failed)
+    })
 }
 
 /// Writes one record in a transaction.
-async fn commit_one(
-    producer: &mut TransactionalProducer,
-    record: ProducerRecord<'_>,
-) -> Result<(), CliError> {
-    let mut transaction = producer.begin().await.map_err(CliError::failed)?;
-    drop(transaction.send(record).await.map_err(CliError::failed)?);
-    transaction.commit().await.map_err(CliError::failed)
+fn commit_one<'a>(
+    producer: &'a mut TransactionalProducer,
+    record: ProducerRecord<'a>,
+) -> BoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let mut transaction = producer.begin().await.map_err(CliError::failed)?;
+        drop(transaction.send(record).await.map_err(CliError::failed)?);
+        transaction.commit().await.map_err(CliError::failed)
+    })
 }
 
 fn config() -> ProducerConfig {

@@ -1,15 +1,15 @@
 //! `GroupService`: consumer groups.
 
-use super::{Answers, caller, counted};
+use super::{caller, counted};
 use crate::access::{Access, check_member};
 use crate::coordinator::Caller;
 use crate::group::member::{self, CommitKind};
 use crate::group::{list, poll, reset, subscribe};
+use crate::message_stream::MessageStream;
 use crate::node::Node;
-use futures_util::Stream;
+use futures_util::StreamExt;
 use std::sync::Arc;
 use thalweg_proto::v1;
-use thalweg_proto::v1::group_service_server::GroupService;
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -17,17 +17,14 @@ pub struct Group(pub Arc<Node>);
 
 impl Group {
     /// Serves one Subscribe stream of a client at `host` with these rights.
-    pub fn stream<S>(
+    pub fn stream(
         &self,
         host: Arc<str>,
         access: Access,
-        inbound: S,
-    ) -> impl Stream<Item = Result<v1::SubscribeResponse, Status>> + use<S>
-    where
-        S: Stream<Item = Result<v1::SubscribeRequest, Status>> + Send + Unpin + 'static,
-    {
+        inbound: MessageStream<v1::SubscribeRequest>,
+    ) -> MessageStream<v1::SubscribeResponse> {
         let (node, caller) = (Arc::clone(&self.0), Caller::new(host, None).with_access(&access));
-        check_member(access, inbound, move |checked| subscribe::serve(node, caller, checked))
+        check_member(access, inbound, move |checked| subscribe::serve(node, caller, checked.boxed())).boxed()
     }
 }
 
@@ -37,24 +34,27 @@ pub fn host(extensions: &http::Extensions) -> Arc<str> {
     address.map(|address| address.ip().to_string()).unwrap_or_default().into()
 }
 
-#[tonic::async_trait]
-impl GroupService for Group {
-    type SubscribeStream = Answers<v1::SubscribeResponse>;
-
-    async fn subscribe(
+impl Group {
+    pub async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
-    ) -> Result<Response<Self::SubscribeStream>, Status> {
+    ) -> Result<Response<MessageStream<v1::SubscribeResponse>>, Status> {
         let (host, access) = (caller(&request).host, Access::of(request.extensions()));
-        Ok(Response::new(Box::pin(self.stream(host, access, request.into_inner()))))
+        Ok(Response::new(self.stream(host, access, Box::pin(request.into_inner()))))
     }
 
-    async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
+    pub async fn join(
+        &self,
+        request: Request<v1::JoinRequest>,
+    ) -> Result<Response<v1::JoinResponse>, Status> {
         let caller = caller(&request);
         Ok(Response::new(poll::join(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn poll(&self, request: Request<v1::PollRequest>) -> Result<Response<v1::PollResponse>, Status> {
+    pub async fn poll(
+        &self,
+        request: Request<v1::PollRequest>,
+    ) -> Result<Response<v1::PollResponse>, Status> {
         let caller = caller(&request);
         let (answer, mut charge) = poll::poll(&self.0, &caller, request.into_inner()).await?;
         // The cursor grows with the number of partitions of the member, so it counts too.
@@ -62,7 +62,7 @@ impl GroupService for Group {
         Ok(counted((answer, charge)))
     }
 
-    async fn heartbeat(
+    pub async fn heartbeat(
         &self,
         request: Request<v1::HeartbeatRequest>,
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
@@ -70,12 +70,15 @@ impl GroupService for Group {
         Ok(Response::new(member::heartbeat(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn leave(&self, request: Request<v1::LeaveRequest>) -> Result<Response<v1::LeaveResponse>, Status> {
+    pub async fn leave(
+        &self,
+        request: Request<v1::LeaveRequest>,
+    ) -> Result<Response<v1::LeaveResponse>, Status> {
         let caller = caller(&request);
         Ok(Response::new(member::leave(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn commit_offsets(
+    pub async fn commit_offsets(
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
@@ -83,7 +86,7 @@ impl GroupService for Group {
         Ok(counted(member::commit(&self.0, &caller, request.into_inner(), CommitKind::AtOnce).await?))
     }
 
-    async fn fetch_offsets(
+    pub async fn fetch_offsets(
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
@@ -91,7 +94,7 @@ impl GroupService for Group {
         Ok(counted(member::fetch_offsets(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn list_groups(
+    pub async fn list_groups(
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
@@ -99,7 +102,7 @@ impl GroupService for Group {
         Ok(counted(list::list(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn describe_groups(
+    pub async fn describe_groups(
         &self,
         request: Request<v1::DescribeGroupsRequest>,
     ) -> Result<Response<v1::DescribeGroupsResponse>, Status> {
@@ -107,7 +110,7 @@ impl GroupService for Group {
         Ok(counted(list::describe(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn delete_groups(
+    pub async fn delete_groups(
         &self,
         request: Request<v1::DeleteGroupsRequest>,
     ) -> Result<Response<v1::DeleteGroupsResponse>, Status> {
@@ -115,7 +118,7 @@ impl GroupService for Group {
         Ok(counted(list::delete(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn delete_offsets(
+    pub async fn delete_offsets(
         &self,
         request: Request<v1::DeleteOffsetsRequest>,
     ) -> Result<Response<v1::DeleteOffsetsResponse>, Status> {
@@ -123,7 +126,7 @@ impl GroupService for Group {
         Ok(counted(list::delete_offsets(&self.0, &caller, request.into_inner()).await?))
     }
 
-    async fn reset_offsets(
+    pub async fn reset_offsets(
         &self,
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Result<Response<v1::ResetOffsetsResponse>, Status> {

@@ -1,18 +1,16 @@
 //! `ProducerService`: writes records and hands out producer ids.
 
-use super::{Answers, Listener, caller, deadline};
+use super::{Listener, caller, deadline};
 use crate::access::Access;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::produce::fence::Writer;
 use crate::transaction::init_producer::init_producer;
 use crate::{forward, produce, trace};
-use futures_util::Stream;
-use futures_util::future::Either;
 use http::{Extensions, HeaderMap};
 use opentelemetry::trace::FutureExt;
 use std::sync::Arc;
 use thalweg_proto::v1;
-use thalweg_proto::v1::producer_service_server::ProducerService;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -23,28 +21,20 @@ pub struct Producer {
 
 impl Producer {
     /// Serves one ProduceStream whose call had these headers and extensions.
-    pub fn stream<S>(
+    pub fn stream(
         &self,
-        inbound: S,
+        inbound: MessageStream<v1::ProduceStreamRequest>,
         headers: &HeaderMap,
         extensions: &Extensions,
-    ) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>> + use<S>
-    where
-        S: Stream<Item = Result<v1::ProduceStreamRequest, Status>> + Send + Unpin + 'static,
-    {
+    ) -> MessageStream<v1::ProduceStreamResponse> {
         let node = Arc::clone(&self.node);
         match self.listener {
-            Listener::Public => {
-                Either::Left(forward::produce_stream::serve(node, Access::of(extensions), inbound))
-            }
-            Listener::Internal => Either::Right(produce::stream::serve(node, inbound, Writer::of(headers))),
+            Listener::Public => forward::produce_stream::serve(node, Access::of(extensions), inbound),
+            Listener::Internal => produce::stream::serve(node, inbound, Writer::of(headers)),
         }
     }
-}
 
-#[tonic::async_trait]
-impl ProducerService for Producer {
-    async fn produce(
+    pub async fn produce(
         &self,
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
@@ -66,17 +56,15 @@ impl ProducerService for Producer {
         Ok(Response::new(answer))
     }
 
-    type ProduceStreamStream = Answers<v1::ProduceStreamResponse>;
-
-    async fn produce_stream(
+    pub async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+    ) -> Result<Response<MessageStream<v1::ProduceStreamResponse>>, Status> {
         let (metadata, extensions, inbound) = request.into_parts();
-        Ok(Response::new(Box::pin(self.stream(inbound, metadata.as_ref(), &extensions))))
+        Ok(Response::new(self.stream(Box::pin(inbound), metadata.as_ref(), &extensions)))
     }
 
-    async fn init_producer(
+    pub async fn init_producer(
         &self,
         request: Request<v1::InitProducerRequest>,
     ) -> Result<Response<v1::InitProducerResponse>, Status> {

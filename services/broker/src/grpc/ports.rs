@@ -1,35 +1,19 @@
-//! The gRPC handlers. They decode a request, call the module that does the work, and encode the answer or the
-//! error.
+//! Builds the servers of the public and the internal port from the services.
+//!
+//! A service is compiled with the function that adds it. The `#[inline]` functions are compiled in the binary,
+//! which the everyday build does not optimise (ADR 24). They add only services through which no records pass.
 
-mod access;
-mod admin;
-mod cluster;
-mod consumer;
-mod fetch_stream;
-mod group;
-mod group_log;
-mod half_received;
-mod login;
-mod messages;
-mod method_override;
-mod produce_stream;
-mod producer;
-mod receive_budget;
-mod replication;
-mod subscribe;
-mod too_large;
-mod transaction;
-mod transaction_marker;
-pub mod zero_copy_body;
-
-use crate::access::{Access, AccessControl, Authenticated, Guarded};
-use crate::byte_budget::{ByteBudget, Charge};
-use crate::coordinator::Caller;
+use super::guarded::Guarded;
+use super::receive_budget::ReceiveBudget;
+use super::too_large::TooLarge;
+use super::{
+    Listener, access, admin, cluster, consumer, fetch_stream, group, group_log, login, produce_stream,
+    producer, replication, subscribe, transaction, transaction_marker,
+};
+use crate::access::{AccessControl, Authenticated};
+use crate::byte_budget::ByteBudget;
 use crate::node::Node;
-use receive_budget::ReceiveBudget;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
@@ -37,11 +21,8 @@ use thalweg_proto::v1::{
     group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
     producer_service_server::ProducerServiceServer, transaction_service_server::TransactionServiceServer,
 };
+use thalweg_runtime::GrpcServer;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
-use thalweg_runtime::{GrpcServer, RequestDeadline};
-use tokio::time::Instant;
-use tonic::{Request, Response, Status};
-use too_large::TooLarge;
 
 /// How many calls another broker may have open here at the same time. Each serves a stream or call of one of
 /// its clients. HTTP/2 would silently delay further calls.
@@ -50,20 +31,8 @@ const FORWARDED_CALLS: u32 = 1 << 16;
 /// forwarded calls are reset together.
 const FORWARDED_RESETS: usize = 4_096;
 
-/// The port that a call came in on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Listener {
-    /// From a client. The call is forwarded to the partitions' leaders if the client allows it.
-    Public,
-    /// From another broker. The call is served here or refused, and never forwarded again. So no call can
-    /// travel in circles.
-    Internal,
-}
-
-/// The answers of a streaming call.
-type Answers<T> = Pin<Box<dyn futures_util::Stream<Item = Result<T, Status>> + Send>>;
-
 /// The services of the public port, with health and reflection.
+#[inline]
 pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let max_message_bytes = node.config.limits.max_control_request_bytes();
     let budget = Arc::clone(&node.half_received);
@@ -72,9 +41,6 @@ pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     config.handshake_needs_credential = node.access.refuses();
     let builder =
         GrpcServer::builder("broker").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
-    let group = Arc::new(group::Group(Arc::clone(node)));
-    let groups = GroupServiceServer::new(Guarded::new(Arc::clone(&group), control))
-        .max_decoding_message_size(max_message_bytes);
     let clusters = Guarded::new(Arc::new(cluster::Cluster(Arc::clone(node))), control);
     let clusters = ClusterServiceServer::new(clusters).max_decoding_message_size(max_message_bytes);
     let accesses = Guarded::new(Arc::new(access::AccessHandler(Arc::clone(node))), control);
@@ -84,14 +50,8 @@ pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let logins = Limits { control: None, budget: &budget, max_message_bytes: login::MAX_LOGIN_REQUEST };
     let login = LoginServiceServer::new(login::LoginHandler(Arc::clone(node)))
         .max_decoding_message_size(login::MAX_LOGIN_REQUEST);
-    let members = subscribe::wrap(
-        ReceiveBudget::new(groups, Arc::clone(&budget)),
-        group,
-        Arc::clone(&budget),
-        max_message_bytes,
-    );
-    records(builder, node, Listener::Public, limits)
-        .service(limits.around_streams(members))
+    let builder = records(groups(builder, node, limits), node, Listener::Public, limits);
+    administration(builder, node, Listener::Public, limits)
         .service(limits.around(clusters))
         .service(limits.around(accesses))
         .service(logins.around(login))
@@ -121,6 +81,7 @@ impl Limits<'_> {
 
 /// The services of the internal port, with health: replication, the coordinators' writes, and calls that other
 /// brokers forward.
+#[inline]
 pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let budget = Arc::clone(&node.half_received_internal);
     let mut config = node.config.server.clone();
@@ -132,18 +93,13 @@ pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     config.max_pending_accept_reset_streams = config.max_pending_accept_reset_streams.max(FORWARDED_RESETS);
     let max_message_bytes = node.config.limits.max_control_request_bytes();
     let limits = Limits { control: None, budget: &budget, max_message_bytes };
-    let markers =
-        TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(node)));
-    let builder = GrpcServer::builder("broker-internal")
-        .config(config)
-        .descriptors(thalweg_proto::FILE_DESCRIPTOR_SET)
-        .service(replication::service(node))
-        .service(group_log::service(node, &budget))
-        .service(limits.around(markers.max_decoding_message_size(max_message_bytes)));
-    records(builder, node, Listener::Internal, limits).build()
+    let builder =
+        GrpcServer::builder("broker-internal").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
+    let builder = records(between_servers(builder, node, limits), node, Listener::Internal, limits);
+    administration(builder, node, Listener::Internal, limits).build()
 }
 
-/// The services that both ports have: producing, transactions, reading and administration.
+/// Adds the services for producing, reading and transactions. Both ports have them.
 fn records(
     builder: GrpcServerBuilder,
     node: &Arc<Node>,
@@ -161,9 +117,6 @@ fn records(
     let transaction = Arc::new(transaction::Transaction { node: Arc::clone(node), listener });
     let transactions = TransactionServiceServer::new(Guarded::new(transaction, control))
         .max_decoding_message_size(max_message_bytes);
-    let admin = Arc::new(admin::Admin { node: Arc::clone(node), listener });
-    let admins =
-        AdminServiceServer::new(Guarded::new(admin, control)).max_decoding_message_size(max_message_bytes);
     let writes =
         produce_stream::wrap(ReceiveBudget::new(producers, Arc::clone(budget)), producer, Arc::clone(budget));
     let reads = fetch_stream::wrap(
@@ -176,27 +129,45 @@ fn records(
         .service(with_records.around_streams(writes))
         .service(limits.around_streams(reads))
         .service(limits.around(transactions))
-        .service(limits.around(admins))
 }
 
-/// The client that makes a call to a coordinator.
-fn caller<T>(request: &Request<T>) -> Caller {
-    let host = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
-    Caller::new(host.into(), deadline(request)).with_access(&Access::of(request.extensions()))
+/// Adds the service for consumer groups.
+fn groups(builder: GrpcServerBuilder, node: &Arc<Node>, limits: Limits<'_>) -> GrpcServerBuilder {
+    let Limits { control, budget, max_message_bytes } = limits;
+    let group = Arc::new(group::Group(Arc::clone(node)));
+    let groups = GroupServiceServer::new(Guarded::new(Arc::clone(&group), control))
+        .max_decoding_message_size(max_message_bytes);
+    let members = subscribe::wrap(
+        ReceiveBudget::new(groups, Arc::clone(budget)),
+        group,
+        Arc::clone(budget),
+        max_message_bytes,
+    );
+    builder.service(limits.around_streams(members))
 }
 
-/// Adds the memory charge of an answer to the response. The server keeps it until the body is sent.
-fn counted<T>((answer, charge): (T, Charge)) -> Response<T> {
-    let mut response = Response::new(answer);
-    response.extensions_mut().insert(Arc::new(charge));
-    response
+/// Adds the services for followers and coordinators.
+fn between_servers(builder: GrpcServerBuilder, node: &Arc<Node>, limits: Limits<'_>) -> GrpcServerBuilder {
+    let Limits { budget, max_message_bytes, .. } = limits;
+    let markers =
+        TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(node)));
+    builder
+        .service(replication::service(node))
+        .service(group_log::service(node, budget))
+        .service(limits.around(markers.max_decoding_message_size(max_message_bytes)))
 }
 
-/// How long before the caller's deadline an answer is sent, so that it arrives in time.
-const DEADLINE_MARGIN: Duration = Duration::from_millis(20);
-
-/// The time by which the answer must be sent, if the call has a deadline.
-fn deadline<T>(request: &Request<T>) -> Option<Instant> {
-    let deadline = request.extensions().get::<RequestDeadline>()?.0;
-    Some(deadline.checked_sub(DEADLINE_MARGIN).unwrap_or(deadline))
+/// Adds the service for administration. Both ports have it.
+#[inline]
+fn administration(
+    builder: GrpcServerBuilder,
+    node: &Arc<Node>,
+    listener: Listener,
+    limits: Limits<'_>,
+) -> GrpcServerBuilder {
+    let Limits { control, max_message_bytes, .. } = limits;
+    let admin = Arc::new(admin::Admin { node: Arc::clone(node), listener });
+    let admins =
+        AdminServiceServer::new(Guarded::new(admin, control)).max_decoding_message_size(max_message_bytes);
+    builder.service(limits.around(admins))
 }

@@ -21,7 +21,7 @@ pub fn wrap<S>(
 ) -> MethodOverride<S> {
     MethodOverride::new(inner, PATH, move |request| {
         let access = Access::of(request.extensions());
-        let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
+        let inbound = Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes));
         zero_copy_body::respond(consumer.stream(access, inbound))
     })
 }
@@ -46,7 +46,7 @@ impl ZeroCopyMessage for v1::FetchStreamResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::zero_copy_body::{COPY_BELOW, assert_same_wire};
+    use crate::grpc::zero_copy_body::{COPY_BELOW, assert_same_wire};
     use thalweg_proto::v1::partition_data::Data;
 
     fn message(data: Option<Data>, error: Option<v1::Error>) -> v1::FetchStreamResponse {

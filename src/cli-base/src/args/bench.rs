@@ -1,12 +1,19 @@
 //! The arguments of `thalweg bench`.
 
-use crate::args::{IsolationArg, acks, compression};
+use super::records::{IsolationArg, acks, compression};
+use crate::error::CliError;
+use crate::values::{millis, size};
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
-use thalweg_cli_base::values::{millis, size};
+use std::time::Duration;
 use thalweg_client::Acks;
 use thalweg_core::compression::Compression;
 use thalweg_runtime::config::HostPort;
+
+/// Default duration of a benchmark, in seconds.
+const DEFAULT_SECONDS: f64 = 10.0;
+/// Maximum of `--record-size`.
+const MAX_RECORD_SIZE: usize = 64 << 20;
 
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
@@ -16,6 +23,7 @@ pub struct BenchArgs {
     pub command: BenchCommand,
 }
 
+/// The benchmarks.
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
     /// Measure write throughput and the time to the acknowledgement
@@ -90,8 +98,10 @@ pub struct Common {
     pub records: Option<u64>,
 }
 
+/// Arguments of `bench produce`.
 #[derive(Debug, Clone, Args)]
 pub struct ProduceBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Acknowledgement to wait for. 0: none. 1: the leader has appended the record. all: all in-sync replicas
@@ -122,8 +132,10 @@ pub struct ProduceBench {
     pub producers: u32,
 }
 
+/// Arguments of `bench fetch`.
 #[derive(Debug, Clone, Args)]
 pub struct FetchBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Acknowledgement to wait for when an empty topic is filled: 0, 1 or all
@@ -146,8 +158,10 @@ pub struct FetchBench {
     pub isolation: IsolationArg,
 }
 
+/// Arguments of `bench latency`.
 #[derive(Debug, Clone, Args)]
 pub struct LatencyBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Acknowledgement to wait for. 1: the leader has appended the record. all: all in-sync replicas have
@@ -165,8 +179,10 @@ pub struct LatencyBench {
     pub in_flight: usize,
 }
 
+/// Arguments of `bench unary`.
 #[derive(Debug, Clone, Args)]
 pub struct UnaryBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Acknowledgement to wait for. 0: none. 1: the leader has appended the record. all: all in-sync replicas
@@ -178,6 +194,7 @@ pub struct UnaryBench {
     pub callers: usize,
 }
 
+/// Arguments of `bench group`.
 #[derive(Debug, Clone, Subcommand)]
 pub enum GroupBench {
     /// Measure how fast a group with many members becomes stable after the last join, and after members leave
@@ -192,6 +209,7 @@ pub enum GroupBench {
     Consumer(ConsumerBench),
 }
 
+/// Arguments of `bench group members`.
 #[derive(Debug, Clone, Args)]
 pub struct MembersBench {
     /// Number of members in the group
@@ -208,6 +226,7 @@ pub struct MembersBench {
     pub leaves: usize,
 }
 
+/// Arguments of `bench group heartbeats`.
 #[derive(Debug, Clone, Args)]
 pub struct HeartbeatsBench {
     /// Total number of members in all groups
@@ -234,8 +253,10 @@ pub struct HeartbeatsBench {
     pub pids: Vec<u32>,
 }
 
+/// Arguments of `bench group commits`.
 #[derive(Debug, Clone, Args)]
 pub struct CommitsBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Number of concurrent callers
@@ -252,8 +273,10 @@ pub struct CommitsBench {
     pub connections: usize,
 }
 
+/// Arguments of `bench group subscribe`.
 #[derive(Debug, Clone, Args)]
 pub struct SubscribeBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
     /// Maximum number of records that the server may send ahead
@@ -261,12 +284,15 @@ pub struct SubscribeBench {
     pub credit_records: u64,
 }
 
+/// Arguments of `bench group consumer`.
 #[derive(Debug, Clone, Args)]
 pub struct ConsumerBench {
+    /// The topic, the records and the duration.
     #[command(flatten)]
     pub common: Common,
 }
 
+/// Arguments of `bench transactions`.
 #[derive(Debug, Clone, Args)]
 pub struct TransactionsBench {
     /// Duration of each measurement, in seconds
@@ -289,6 +315,7 @@ pub struct TransactionsBench {
     pub commit_in_background: bool,
 }
 
+/// Arguments of `bench scale`.
 #[derive(Debug, Clone, Args)]
 pub struct ScaleBench {
     /// Number of topics in the first step. Each further step has ten times as many
@@ -317,6 +344,7 @@ pub struct ScaleBench {
     pub keep: bool,
 }
 
+/// Arguments of `bench limits`.
 #[derive(Debug, Clone, Args)]
 pub struct LimitsBench {
     /// Folder for temporary files. Needs 1 GiB of free space
@@ -324,8 +352,10 @@ pub struct LimitsBench {
     pub scratch_dir: std::path::PathBuf,
 }
 
+/// Arguments of `bench suite`.
 #[derive(Debug, Clone, Args)]
 pub struct SuiteBench {
+    /// Where the machine's limits are measured.
     #[command(flatten)]
     pub limits: LimitsBench,
     /// Duration of each measurement, in seconds
@@ -343,4 +373,42 @@ pub struct SuiteBench {
     /// Shell command to run before each measurement, for example to warm up the page cache
     #[arg(long, env = "THALWEG_BEFORE_EACH", value_name = "COMMAND")]
     pub before_each: Option<String>,
+}
+
+/// When a benchmark ends.
+#[derive(Debug, Clone, Copy)]
+pub enum Until {
+    /// After this number of records.
+    Records(u64),
+    /// After this time.
+    Elapsed(Duration),
+}
+
+impl Common {
+    /// Returns when the benchmark ends.
+    pub fn until(&self) -> Result<Until, CliError> {
+        match (self.records, self.seconds) {
+            (Some(records), _) => Ok(Until::Records(records)),
+            (None, seconds) => {
+                let seconds = seconds.unwrap_or(DEFAULT_SECONDS);
+                if !(0.01..=86_400.0).contains(&seconds) {
+                    return Err(CliError::usage("--seconds must be between 0.01 and 86400"));
+                }
+                Ok(Until::Elapsed(Duration::from_secs_f64(seconds)))
+            }
+        }
+    }
+
+    /// Returns the value of every record. The bytes can be compressed, but not to almost nothing.
+    pub fn value(&self) -> Result<Vec<u8>, CliError> {
+        if self.record_size > MAX_RECORD_SIZE {
+            return Err(CliError::usage(format_args!("--record-size cannot be above {MAX_RECORD_SIZE}")));
+        }
+        let mut state = 0x9e37_79b9_7f4a_7c15u64;
+        let next = |state: &mut u64| {
+            *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            b"0123456789abcdef"[(*state >> 60) as usize]
+        };
+        Ok((0..self.record_size).map(|_| next(&mut state)).collect())
+    }
 }

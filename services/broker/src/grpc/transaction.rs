@@ -6,7 +6,6 @@ use crate::node::Node;
 use crate::transaction::{self, list, offsets, partition};
 use crate::{forward, produce};
 use std::sync::Arc;
-use thalweg_proto::v1::transaction_service_server::TransactionService;
 use thalweg_proto::{ApiError, v1};
 use tonic::{Request, Response, Status};
 use tonic_prost::prost::Message;
@@ -16,9 +15,8 @@ pub struct Transaction {
     pub listener: Listener,
 }
 
-#[tonic::async_trait]
-impl TransactionService for Transaction {
-    async fn add_offsets(
+impl Transaction {
+    pub async fn add_offsets(
         &self,
         request: Request<v1::AddOffsetsRequest>,
     ) -> Result<Response<v1::AddOffsetsResponse>, Status> {
@@ -26,7 +24,7 @@ impl TransactionService for Transaction {
         Ok(counted(offsets::add(&self.node, &caller, request.into_inner()).await?))
     }
 
-    async fn end_transaction(
+    pub async fn end_transaction(
         &self,
         request: Request<v1::EndTransactionRequest>,
     ) -> Result<Response<v1::EndTransactionResponse>, Status> {
@@ -34,7 +32,7 @@ impl TransactionService for Transaction {
         Ok(Response::new(transaction::end(&self.node, &caller, request.into_inner(), None).await?))
     }
 
-    async fn list_transactions(
+    pub async fn list_transactions(
         &self,
         request: Request<v1::ListTransactionsRequest>,
     ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
@@ -42,7 +40,7 @@ impl TransactionService for Transaction {
         Ok(counted(list::list(&self.node, &caller, request.into_inner()).await?))
     }
 
-    async fn describe_transactions(
+    pub async fn describe_transactions(
         &self,
         request: Request<v1::DescribeTransactionsRequest>,
     ) -> Result<Response<v1::DescribeTransactionsResponse>, Status> {
@@ -50,7 +48,7 @@ impl TransactionService for Transaction {
         Ok(counted(list::describe(&self.node, &caller, request.into_inner()).await?))
     }
 
-    async fn abort_transaction(
+    pub async fn abort_transaction(
         &self,
         request: Request<v1::AbortTransactionRequest>,
     ) -> Result<Response<v1::AbortTransactionResponse>, Status> {
@@ -71,7 +69,7 @@ impl TransactionService for Transaction {
         Ok(Response::new(v1::AbortTransactionResponse {}))
     }
 
-    async fn describe_producers(
+    pub async fn describe_producers(
         &self,
         request: Request<v1::DescribeProducersRequest>,
     ) -> Result<Response<v1::DescribeProducersResponse>, Status> {

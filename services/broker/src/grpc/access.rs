@@ -17,7 +17,6 @@ use thalweg_proto::access::{
     login_to_proto, member_to_proto, operation, principal, quota_to_proto, resource_type, rule_to_proto,
     token_id, token_to_proto, user_to_proto,
 };
-use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -89,9 +88,8 @@ fn selected(text: &str, field: &str) -> Result<Option<Principal>, ApiError> {
     (!text.is_empty()).then(|| principal(text, field)).transpose()
 }
 
-#[tonic::async_trait]
-impl AccessService for AccessHandler {
-    async fn create_token(
+impl AccessHandler {
+    pub async fn create_token(
         &self,
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
@@ -112,7 +110,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::CreateTokenResponse { token: text, description }))
     }
 
-    async fn list_tokens(
+    pub async fn list_tokens(
         &self,
         request: Request<v1::ListTokensRequest>,
     ) -> Result<Response<v1::ListTokensResponse>, Status> {
@@ -128,7 +126,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::ListTokensResponse { tokens }))
     }
 
-    async fn delete_token(
+    pub async fn delete_token(
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
@@ -138,7 +136,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::DeleteTokenResponse {}))
     }
 
-    async fn create_user(
+    pub async fn create_user(
         &self,
         request: Request<v1::CreateUserRequest>,
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
@@ -154,7 +152,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::CreateUserResponse {}))
     }
 
-    async fn list_users(
+    pub async fn list_users(
         &self,
         _: Request<v1::ListUsersRequest>,
     ) -> Result<Response<v1::ListUsersResponse>, Status> {
@@ -168,7 +166,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::ListUsersResponse { users }))
     }
 
-    async fn set_password(
+    pub async fn set_password(
         &self,
         request: Request<v1::SetPasswordRequest>,
     ) -> Result<Response<v1::SetPasswordResponse>, Status> {
@@ -179,7 +177,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::SetPasswordResponse {}))
     }
 
-    async fn delete_user(
+    pub async fn delete_user(
         &self,
         request: Request<v1::DeleteUserRequest>,
     ) -> Result<Response<v1::DeleteUserResponse>, Status> {
@@ -189,7 +187,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::DeleteUserResponse {}))
     }
 
-    async fn add_access_rules(
+    pub async fn add_access_rules(
         &self,
         request: Request<v1::AddAccessRulesRequest>,
     ) -> Result<Response<v1::AddAccessRulesResponse>, Status> {
@@ -200,7 +198,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::AddAccessRulesResponse {}))
     }
 
-    async fn remove_access_rules(
+    pub async fn remove_access_rules(
         &self,
         request: Request<v1::RemoveAccessRulesRequest>,
     ) -> Result<Response<v1::RemoveAccessRulesResponse>, Status> {
@@ -213,7 +211,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::RemoveAccessRulesResponse { removed }))
     }
 
-    async fn list_access_rules(
+    pub async fn list_access_rules(
         &self,
         request: Request<v1::ListAccessRulesRequest>,
     ) -> Result<Response<v1::ListAccessRulesResponse>, Status> {
@@ -235,7 +233,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::ListAccessRulesResponse { rules }))
     }
 
-    async fn alter_roles(
+    pub async fn alter_roles(
         &self,
         request: Request<v1::AlterRolesRequest>,
     ) -> Result<Response<v1::AlterRolesResponse>, Status> {
@@ -250,7 +248,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::AlterRolesResponse {}))
     }
 
-    async fn list_roles(
+    pub async fn list_roles(
         &self,
         request: Request<v1::ListRolesRequest>,
     ) -> Result<Response<v1::ListRolesResponse>, Status> {
@@ -264,7 +262,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::ListRolesResponse { members }))
     }
 
-    async fn set_quota(
+    pub async fn set_quota(
         &self,
         request: Request<v1::SetQuotaRequest>,
     ) -> Result<Response<v1::SetQuotaResponse>, Status> {
@@ -274,7 +272,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::SetQuotaResponse {}))
     }
 
-    async fn list_quotas(
+    pub async fn list_quotas(
         &self,
         _: Request<v1::ListQuotasRequest>,
     ) -> Result<Response<v1::ListQuotasResponse>, Status> {
@@ -282,7 +280,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::ListQuotasResponse { quotas }))
     }
 
-    async fn check_access(
+    pub async fn check_access(
         &self,
         request: Request<v1::CheckAccessRequest>,
     ) -> Result<Response<v1::CheckAccessResponse>, Status> {
@@ -309,7 +307,7 @@ impl AccessService for AccessHandler {
         Ok(Response::new(v1::CheckAccessResponse { allowed, rule, is_super_user: false }))
     }
 
-    async fn describe_caller(
+    pub async fn describe_caller(
         &self,
         request: Request<v1::DescribeCallerRequest>,
     ) -> Result<Response<v1::DescribeCallerResponse>, Status> {
@@ -326,7 +324,7 @@ impl AccessService for AccessHandler {
         }))
     }
 
-    async fn logout(
+    pub async fn logout(
         &self,
         request: Request<v1::LogoutRequest>,
     ) -> Result<Response<v1::LogoutResponse>, Status> {

@@ -1,11 +1,12 @@
 //! Arguments of `produce`, `consume` and `topic copy`.
 
+use crate::error::CliError;
+use crate::time::Moment;
+use crate::values::{key_value, millis, size};
 use clap::builder::FalseyValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, ValueEnum};
 use std::path::PathBuf;
-use thalweg_cli_base::time::Moment;
-use thalweg_cli_base::values::{key_value, millis, size};
 use thalweg_client::Start;
 use thalweg_core::Offset;
 
@@ -223,6 +224,29 @@ pub struct ConsumeArgs {
     /// The flags of a group member
     #[command(flatten)]
     pub member: MemberArgs,
+}
+
+impl ConsumeArgs {
+    /// Applies the priority of the command line over the environment for the start position. Two start
+    /// positions on the command line are an error.
+    pub fn resolve_start(&mut self, given: &[&str]) -> Result<(), CliError> {
+        if given.len() > 1 {
+            return Err(CliError::usage(
+                "--from-beginning, --offset, --time and --tail cannot be used together",
+            ));
+        }
+        let resets_elsewhere = matches!(self.member.auto_offset_reset, Some(ResetTo::Latest | ResetTo::None));
+        if given.contains(&"from_beginning") && resets_elsewhere {
+            return Err(CliError::usage("--from-beginning and --auto-offset-reset cannot be used together"));
+        }
+        if let Some(given) = given.first() {
+            self.from_beginning &= *given == "from_beginning";
+            self.offset = self.offset.filter(|_| *given == "offset");
+            self.time = self.time.filter(|_| *given == "time");
+            self.tail = self.tail.filter(|_| *given == "tail");
+        }
+        Ok(())
+    }
 }
 
 /// Which records `consume` prints.

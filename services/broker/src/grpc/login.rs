@@ -2,6 +2,7 @@
 
 use super::access::change;
 use super::deadline;
+use super::delegate::delegate;
 use crate::access::{AccessControl, EndedChange, SecretHash, wrong_password};
 use crate::node::Node;
 use std::net::IpAddr;
@@ -147,8 +148,7 @@ fn user(principal_name: &str) -> Result<Principal, ApiError> {
     }
 }
 
-#[tonic::async_trait]
-impl LoginService for LoginHandler {
+impl LoginHandler {
     async fn login(&self, request: Request<v1::LoginRequest>) -> Result<Response<v1::LoginResponse>, Status> {
         let address = request.remote_addr().map(|address| address.ip());
         let until = self.0.until(deadline(&request));
@@ -173,5 +173,13 @@ impl LoginService for LoginHandler {
         let user = user(&principal)?;
         self.replace_password(&user, address, (password, new_password), until).await?;
         Ok(Response::new(v1::ChangePasswordResponse {}))
+    }
+}
+
+impl LoginService for LoginHandler {
+    delegate! {
+        LoginHandler:
+        login(v1::LoginRequest) -> v1::LoginResponse;
+        change_password(v1::ChangePasswordRequest) -> v1::ChangePasswordResponse;
     }
 }

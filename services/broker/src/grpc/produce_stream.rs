@@ -14,7 +14,7 @@ pub fn wrap<S>(inner: S, producer: Arc<Producer>, budget: Arc<ByteBudget>) -> Me
     MethodOverride::new(inner, PATH, move |request| {
         let max_message_bytes = producer.node.config.limits.max_request_bytes;
         let (head, body) = request.into_parts();
-        let inbound = Messages::new(body, &budget, max_message_bytes);
+        let inbound = Box::pin(Messages::new(body, &budget, max_message_bytes));
         method_override::respond(producer.stream(inbound, &head.headers, &head.extensions))
     })
 }

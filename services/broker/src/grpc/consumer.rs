@@ -1,15 +1,13 @@
 //! `ConsumerService`: reads records and offsets.
 
-use super::{Answers, Listener, deadline};
+use super::{Listener, deadline};
 use crate::access::{Access, check_assignments};
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::{forward, read};
-use futures_util::Stream;
-use futures_util::future::Either;
 use std::sync::Arc;
 use thalweg_core::metadata::limits::MAX_PARTITIONS;
 use thalweg_proto::v1;
-use thalweg_proto::v1::consumer_service_server::ConsumerService;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct Consumer {
@@ -19,29 +17,26 @@ pub struct Consumer {
 
 impl Consumer {
     /// Serves one FetchStream of a client with these rights.
-    pub fn stream<S>(
+    pub fn stream(
         &self,
         access: Access,
-        inbound: S,
-    ) -> impl Stream<Item = Result<v1::FetchStreamResponse, Status>> + use<S>
-    where
-        S: Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send + Unpin + 'static,
-    {
+        inbound: MessageStream<v1::FetchStreamRequest>,
+    ) -> MessageStream<v1::FetchStreamResponse> {
         let node = Arc::clone(&self.node);
         match self.listener {
-            Listener::Public => Either::Left(check_assignments(access, inbound, move |allowed| {
-                forward::fetch_stream::serve(node, allowed)
+            Listener::Public => Box::pin(check_assignments(access, inbound, move |allowed| {
+                forward::fetch_stream::serve(node, Box::pin(allowed))
             })),
             // Another broker may read more partitions on one stream than a client, because a group member can
             // have that many here.
-            Listener::Internal => Either::Right(read::fetch_stream::serve(node, inbound, MAX_PARTITIONS)),
+            Listener::Internal => read::fetch_stream::serve(node, inbound, MAX_PARTITIONS),
         }
     }
-}
 
-#[tonic::async_trait]
-impl ConsumerService for Consumer {
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
+    pub async fn fetch(
+        &self,
+        request: Request<v1::FetchRequest>,
+    ) -> Result<Response<v1::FetchResponse>, Status> {
         let deadline = deadline(&request);
         let request = request.into_inner();
         let (answer, charge) = match self.listener {
@@ -54,18 +49,17 @@ impl ConsumerService for Consumer {
         Ok(response)
     }
 
-    type FetchStreamStream = Answers<v1::FetchStreamResponse>;
-
-    async fn fetch_stream(
+    pub async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
-    ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        Ok(Response::new(Box::pin(self.stream(Access::of(request.extensions()), request.into_inner()))))
+    ) -> Result<Response<MessageStream<v1::FetchStreamResponse>>, Status> {
+        Ok(Response::new(self.stream(Access::of(request.extensions()), Box::pin(request.into_inner()))))
     }
 
-    type TailStream = Answers<v1::TailResponse>;
-
-    async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
+    pub async fn tail(
+        &self,
+        request: Request<v1::TailRequest>,
+    ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         let deadline = deadline(&request);
         let (node, request) = (Arc::clone(&self.node), request.into_inner());
         Ok(Response::new(match self.listener {
@@ -74,7 +68,7 @@ impl ConsumerService for Consumer {
         }))
     }
 
-    async fn list_offsets(
+    pub async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_partition::errors::unknown_topic;
-use thalweg_proto::v1::admin_service_server::AdminService;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -58,9 +57,8 @@ fn time_left(until: Instant) -> Duration {
     until.saturating_duration_since(Instant::now())
 }
 
-#[tonic::async_trait]
-impl AdminService for Admin {
-    async fn create_topics(
+impl Admin {
+    pub async fn create_topics(
         &self,
         request: Request<v1::CreateTopicsRequest>,
     ) -> Result<Response<v1::CreateTopicsResponse>, Status> {
@@ -85,7 +83,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn delete_topics(
+    pub async fn delete_topics(
         &self,
         request: Request<v1::DeleteTopicsRequest>,
     ) -> Result<Response<v1::DeleteTopicsResponse>, Status> {
@@ -100,7 +98,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn list_topics(
+    pub async fn list_topics(
         &self,
         request: Request<v1::ListTopicsRequest>,
     ) -> Result<Response<v1::ListTopicsResponse>, Status> {
@@ -109,7 +107,7 @@ impl AdminService for Admin {
         Ok(Response::new(describe::list(&self.node.engine.metadata.image(), request.get_ref(), may_see)?))
     }
 
-    async fn describe_topics(
+    pub async fn describe_topics(
         &self,
         request: Request<v1::DescribeTopicsRequest>,
     ) -> Result<Response<v1::DescribeTopicsResponse>, Status> {
@@ -123,7 +121,7 @@ impl AdminService for Admin {
         Ok(Response::new(v1::DescribeTopicsResponse { results: describe::topics(&image, &names)? }))
     }
 
-    async fn create_partitions(
+    pub async fn create_partitions(
         &self,
         request: Request<v1::CreatePartitionsRequest>,
     ) -> Result<Response<v1::CreatePartitionsResponse>, Status> {
@@ -142,14 +140,14 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn describe_configs(
+    pub async fn describe_configs(
         &self,
         request: Request<v1::DescribeConfigsRequest>,
     ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
         Ok(Response::new(describe::configs(&self.node.engine.metadata.image(), &request.get_ref().topic)?))
     }
 
-    async fn alter_configs(
+    pub async fn alter_configs(
         &self,
         request: Request<v1::AlterConfigsRequest>,
     ) -> Result<Response<v1::AlterConfigsResponse>, Status> {
@@ -163,7 +161,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn delete_records(
+    pub async fn delete_records(
         &self,
         request: Request<v1::DeleteRecordsRequest>,
     ) -> Result<Response<v1::DeleteRecordsResponse>, Status> {
@@ -176,7 +174,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn elect_leaders(
+    pub async fn elect_leaders(
         &self,
         request: Request<v1::ElectLeadersRequest>,
     ) -> Result<Response<v1::ElectLeadersResponse>, Status> {
@@ -186,7 +184,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn reassign_partitions(
+    pub async fn reassign_partitions(
         &self,
         request: Request<v1::ReassignPartitionsRequest>,
     ) -> Result<Response<v1::ReassignPartitionsResponse>, Status> {
@@ -200,7 +198,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn list_reassignments(
+    pub async fn list_reassignments(
         &self,
         request: Request<v1::ListReassignmentsRequest>,
     ) -> Result<Response<v1::ListReassignmentsResponse>, Status> {
@@ -213,7 +211,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn drain_broker(
+    pub async fn drain_broker(
         &self,
         request: Request<v1::DrainBrokerRequest>,
     ) -> Result<Response<v1::DrainBrokerResponse>, Status> {
@@ -223,7 +221,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn unregister_broker(
+    pub async fn unregister_broker(
         &self,
         request: Request<v1::UnregisterBrokerRequest>,
     ) -> Result<Response<v1::UnregisterBrokerResponse>, Status> {
@@ -233,7 +231,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn unregister_coordinator(
+    pub async fn unregister_coordinator(
         &self,
         request: Request<v1::UnregisterCoordinatorRequest>,
     ) -> Result<Response<v1::UnregisterCoordinatorResponse>, Status> {
@@ -244,7 +242,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn add_voter(
+    pub async fn add_voter(
         &self,
         request: Request<v1::AddVoterRequest>,
     ) -> Result<Response<v1::AddVoterResponse>, Status> {
@@ -252,7 +250,7 @@ impl AdminService for Admin {
         Ok(Response::new(self.node.controller.add_voter(request.into_inner(), time_left(until)).await?))
     }
 
-    async fn remove_voter(
+    pub async fn remove_voter(
         &self,
         request: Request<v1::RemoveVoterRequest>,
     ) -> Result<Response<v1::RemoveVoterResponse>, Status> {
@@ -260,7 +258,7 @@ impl AdminService for Admin {
         Ok(Response::new(self.node.controller.remove_voter(request.into_inner(), time_left(until)).await?))
     }
 
-    async fn list_set_aside(
+    pub async fn list_set_aside(
         &self,
         request: Request<v1::ListSetAsideRequest>,
     ) -> Result<Response<v1::ListSetAsideResponse>, Status> {
@@ -268,7 +266,7 @@ impl AdminService for Admin {
         Ok(Response::new(self.node.controller.list_set_aside(request.into_inner(), time_left(until)).await?))
     }
 
-    async fn restore_set_aside(
+    pub async fn restore_set_aside(
         &self,
         request: Request<v1::RestoreSetAsideRequest>,
     ) -> Result<Response<v1::RestoreSetAsideResponse>, Status> {
@@ -278,7 +276,7 @@ impl AdminService for Admin {
         Ok(Response::new(answer))
     }
 
-    async fn delete_set_aside(
+    pub async fn delete_set_aside(
         &self,
         request: Request<v1::DeleteSetAsideRequest>,
     ) -> Result<Response<v1::DeleteSetAsideResponse>, Status> {
@@ -288,7 +286,7 @@ impl AdminService for Admin {
         ))
     }
 
-    async fn describe_features(
+    pub async fn describe_features(
         &self,
         request: Request<v1::DescribeFeaturesRequest>,
     ) -> Result<Response<v1::DescribeFeaturesResponse>, Status> {
@@ -298,7 +296,7 @@ impl AdminService for Admin {
         ))
     }
 
-    async fn upgrade_features(
+    pub async fn upgrade_features(
         &self,
         request: Request<v1::UpgradeFeaturesRequest>,
     ) -> Result<Response<v1::UpgradeFeaturesResponse>, Status> {

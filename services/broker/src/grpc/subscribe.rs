@@ -22,7 +22,8 @@ pub fn wrap<S>(
 ) -> MethodOverride<S> {
     MethodOverride::new(inner, PATH, move |request| {
         let (host, access) = (host(request.extensions()), Access::of(request.extensions()));
-        let inbound = Messages::new(request.into_body(), &budget, max_message_bytes).reporting_cancel();
+        let inbound =
+            Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes).reporting_cancel());
         zero_copy_body::respond(group.stream(host, access, inbound))
     })
 }
@@ -48,7 +49,7 @@ impl ZeroCopyMessage for v1::SubscribeResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::zero_copy_body::{COPY_BELOW, assert_same_wire};
+    use crate::grpc::zero_copy_body::{COPY_BELOW, assert_same_wire};
     use thalweg_proto::v1::partition_data::Data;
 
     #[test]

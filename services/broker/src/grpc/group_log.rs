@@ -1,9 +1,10 @@
 //! `GroupLogService`: lets coordinators append to the partitions of `__consumer_offsets` and `__transaction_state`.
 
-use super::Answers;
+use super::delegate::delegate;
 use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use crate::byte_budget::ByteBudget;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::produce::group_log;
 use std::sync::Arc;
@@ -27,19 +28,25 @@ pub fn service(
         GroupLogServiceServer::new(GroupLog(Arc::clone(node))).max_decoding_message_size(max_message_bytes);
     let (node, budget) = (Arc::clone(node), Arc::clone(budget));
     MethodOverride::new(inner, PATH, move |request| {
-        let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
+        let inbound = Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes));
         method_override::respond(group_log::serve(Arc::clone(&node), inbound))
     })
 }
 
-#[tonic::async_trait]
-impl GroupLogService for GroupLog {
-    type AppendStream = Answers<internal::AppendResponse>;
-
+impl GroupLog {
     async fn append(
         &self,
         request: Request<Streaming<internal::AppendRequest>>,
-    ) -> Result<Response<Self::AppendStream>, Status> {
-        Ok(Response::new(Box::pin(group_log::serve(Arc::clone(&self.0), request.into_inner()))))
+    ) -> Result<Response<MessageStream<internal::AppendResponse>>, Status> {
+        Ok(Response::new(group_log::serve(Arc::clone(&self.0), Box::pin(request.into_inner()))))
+    }
+}
+
+impl GroupLogService for GroupLog {
+    type AppendStream = MessageStream<internal::AppendResponse>;
+
+    delegate! {
+        GroupLog:
+        append(Streaming<internal::AppendRequest>) -> MessageStream<internal::AppendResponse>;
     }
 }

@@ -1,7 +1,8 @@
 //! `ClusterService`: describes the cluster and this broker.
 
-use super::{Answers, deadline};
+use super::deadline;
 use crate::describe;
+use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::problems;
 use crate::stopping::Stopping;
@@ -13,7 +14,6 @@ use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_partition::errors;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
-use thalweg_proto::v1::cluster_service_server::ClusterService;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::process::{process_id, process_stats};
@@ -29,9 +29,8 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 
 pub struct Cluster(pub Arc<Node>);
 
-#[tonic::async_trait]
-impl ClusterService for Cluster {
-    async fn describe_cluster(
+impl Cluster {
+    pub async fn describe_cluster(
         &self,
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
@@ -59,7 +58,7 @@ impl ClusterService for Cluster {
         Ok(Response::new(answer))
     }
 
-    async fn describe_broker(
+    pub async fn describe_broker(
         &self,
         _: Request<v1::DescribeBrokerRequest>,
     ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
@@ -71,19 +70,17 @@ impl ClusterService for Cluster {
         Ok(Response::new(answer))
     }
 
-    async fn metadata(
+    pub async fn metadata(
         &self,
         request: Request<v1::MetadataRequest>,
     ) -> Result<Response<v1::MetadataResponse>, Status> {
         Ok(Response::new(metadata(&self.0, &self.0.engine.metadata.image(), &request.get_ref().topics)?))
     }
 
-    type WatchMetadataStream = Answers<v1::WatchMetadataResponse>;
-
-    async fn watch_metadata(
+    pub async fn watch_metadata(
         &self,
         request: Request<v1::WatchMetadataRequest>,
-    ) -> Result<Response<Self::WatchMetadataStream>, Status> {
+    ) -> Result<Response<MessageStream<v1::WatchMetadataResponse>>, Status> {
         let topics = request.into_inner().topics;
         // Refuse an invalid request at once.
         describe::metadata(&self.0.engine.metadata.image(), &topics)?;

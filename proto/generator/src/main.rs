@@ -1,0 +1,96 @@
+//! Generates the Rust code of the protos in `proto/src/generated`. It needs no protoc.
+//!
+//! Run `cargo run -p thalweg-proto-generator` after each change of a proto, and commit the result. A build
+//! script would make every first build compile this generator too (ADR 24).
+
+mod tables;
+mod unary;
+
+use std::error::Error;
+use std::fs;
+use std::path::Path;
+
+/// The folder of the protos.
+const PROTOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+/// The folder of the generated files.
+const GENERATED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/generated");
+
+const FILES: &[&str] = &[
+    "thalweg/v1/access.proto",
+    "thalweg/v1/common.proto",
+    "thalweg/v1/login.proto",
+    "thalweg/v1/trace.proto",
+    "thalweg/v1/producer.proto",
+    "thalweg/v1/consumer.proto",
+    "thalweg/v1/admin.proto",
+    "thalweg/v1/cluster.proto",
+    "thalweg/v1/group.proto",
+    "thalweg/v1/transaction.proto",
+    "thalweg/internal/v1/controller.proto",
+    "thalweg/internal/v1/coordinator.proto",
+    "thalweg/internal/v1/group_log.proto",
+    "thalweg/internal/v1/raft.proto",
+    "thalweg/internal/v1/replication.proto",
+    "thalweg/internal/v1/transaction.proto",
+];
+
+/// The messages with secrets. `secrets.rs` prints them without their fields.
+const WITH_SECRETS: &[&str] = &[
+    "thalweg.v1.CreateTokenResponse",
+    "thalweg.v1.CreateUserRequest",
+    "thalweg.v1.SetPasswordRequest",
+    "thalweg.v1.ChangePasswordRequest",
+    "thalweg.v1.LoginRequest",
+    "thalweg.v1.LoginResponse",
+    "thalweg.internal.v1.HashedPassword",
+];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    generate(Path::new(GENERATED))
+}
+
+/// Writes all generated files to the folder `out`.
+fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
+    let mut compiler = protox::Compiler::new([PROTOS])?;
+    compiler.include_source_info(true).include_imports(true).open_files(FILES)?;
+    // The descriptors for gRPC reflection. They include the comments of the protos.
+    fs::write(out.join("thalweg_descriptor.bin"), compiler.encode_file_descriptor_set())?;
+    fs::write(out.join("repeated_fields.rs"), tables::repeated_fields(&compiler.file_descriptor_set()))?;
+    fs::write(out.join("call_messages.rs"), tables::call_messages(&compiler.file_descriptor_set()))?;
+    tonic_prost_build::configure()
+        .out_dir(out)
+        // Keeps payloads as the received `Bytes`, without a copy.
+        .bytes(".")
+        // Maps in a fixed order, so that equal messages have equal encodings.
+        .btree_map(".")
+        // Boxed, because few errors have these fields, but every possible error needs memory for them.
+        .boxed("thalweg.v1.Error.offset_range")
+        .boxed("thalweg.v1.Error.coordinator")
+        .skip_debug(WITH_SECRETS)
+        .codec_path("crate::codec::Codec")
+        .compile_fds(compiler.file_descriptor_set())?;
+    for name in ["thalweg.v1.rs", "thalweg.internal.v1.rs"] {
+        let source = unary::shorten(&fs::read_to_string(out.join(name))?);
+        fs::write(out.join(name), source.ok_or("tonic generates other code now: adapt unary.rs")?)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_committed_code_matches_the_protos() {
+        let out = tempfile::tempdir().unwrap();
+        generate(out.path()).unwrap();
+        let files = [out.path(), Path::new(GENERATED)].map(|folder| fs::read_dir(folder).unwrap());
+        for file in files.into_iter().flatten() {
+            let name = file.unwrap().file_name();
+            assert!(
+                fs::read(out.path().join(&name)).ok() == fs::read(Path::new(GENERATED).join(&name)).ok(),
+                "{name:?} is out of date: run `cargo run -p thalweg-proto-generator`"
+            );
+        }
+    }
+}

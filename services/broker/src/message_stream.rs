@@ -1,0 +1,8 @@
+//! [`MessageStream`]: the type of all streams of requests and answers.
+
+use futures_util::stream::BoxStream;
+use tonic::Status;
+
+/// One direction of a streaming call. It is boxed, so that the code for a call is compiled once, wherever its
+/// requests come from.
+pub type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
