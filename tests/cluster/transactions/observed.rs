@@ -108,3 +108,17 @@ fn markers_and_aborted_records_at_the_end_are_no_lag() {
         partition["lag"] == 0 && partition["log_end_offset"] == 4
     });
 }
+
+#[test]
+fn a_member_that_stops_at_the_last_record_commits_past_the_marker() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    dev.cli(&["produce", "t", "--transactional-id", "a"]).input("1\n2\n3\n").run().ok();
+    let consume = ["consume", "t", "--from-beginning", "--isolation", "read_committed"];
+    for (count, printed, offset) in [("2", "1\n2\n", 2), ("1", "3\n", 4)] {
+        let output = dev.cli(&consume).args(["--group", "g", "--max-records", count]).run().ok();
+        assert_eq!(output.text(), printed);
+        let group = await_group(&dev.addr().to_string(), "g", "described", |_| true);
+        assert_eq!(group["partitions"][0]["current_offset"], offset, "{group}");
+    }
+}

@@ -372,7 +372,7 @@ impl SharedState {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Prints a chunk, but at most for `MAX_PRINT_TIME`. Returns the offset after the last printed record.
+    /// Prints a chunk, but at most for `MAX_PRINT_TIME`. Returns the offset at which to continue.
     fn print(&self, chunk: &Chunk) -> Result<(Offset, Next), CliError> {
         let mut state = self.lock();
         let at = TopicPartition::new(chunk.topic.0.clone(), chunk.partition);

@@ -95,7 +95,8 @@ impl Printer {
     }
 
     /// Prints the records of a chunk below offset `end`. Stops at `--max-records`, or after about `most`,
-    /// because the reader of the output may be slow. Returns the offset after the last printed record.
+    /// because the reader of the output may be slow. Returns the offset at which to continue. After the
+    /// chunk's last record, this offset is also past the markers and aborted records that follow.
     pub fn chunk_until(
         &mut self,
         chunk: &Chunk,
@@ -114,7 +115,8 @@ impl Printer {
                 }
                 let behind = record.offset.advance(1);
                 if self.record(&chunk.topic, chunk.partition.get(), &record)? == Next::Stop {
-                    return Ok((behind, Next::Stop));
+                    let is_last = records.next_record().is_none();
+                    return Ok((if is_last { chunk.next_offset } else { behind }, Next::Stop));
                 }
                 // Only a flush can take long: check the time after a flush.
                 let before = std::mem::replace(&mut gathered, self.out.buffer().len());

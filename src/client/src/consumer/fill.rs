@@ -207,7 +207,7 @@ impl Consumer {
         let decoding = self.received.first()?;
         match decoding.next_record() {
             Some(Ok(record)) => {
-                let next = Position::new(record.offset.advance(1), record.leader_epoch);
+                let next = Position::new(decoding.resume_offset(), record.leader_epoch);
                 self.give(record.at(), next);
                 Some(Ok(record))
             }

@@ -86,6 +86,16 @@ impl Decoding {
         self.next
     }
 
+    /// The offset at which to continue after the last returned record. After the chunk's last record, this
+    /// offset is also past the markers and aborted records that follow, so that they do not count as lag.
+    pub(super) fn resume_offset(&self) -> Offset {
+        let is_returned = |batch: &Batch| {
+            batch.header.base_offset.advance(i64::from(batch.header.last_offset_delta)) < self.next
+        };
+        let is_at_end = self.walked == self.chunk.data.len() && self.batch.as_ref().is_some_and(is_returned);
+        if is_at_end { self.chunk.next_offset } else { self.next }
+    }
+
     /// The chunk's end offset, and the leader epoch of its last batch.
     pub(super) fn end(&self) -> (Offset, LeaderEpoch) {
         (self.chunk.next_offset, last_epoch(&self.chunk.data))
@@ -221,6 +231,15 @@ mod tests {
             assert_eq!((records[0].leader_epoch, records[4].leader_epoch), (LeaderEpoch(4), LeaderEpoch(5)));
             assert_eq!((records[4].headers.len(), &records[4].headers[0].key[..]), (1, &b"h"[..]));
             assert_eq!((decoding.next(), decoding.end()), (Offset(6), (Offset(9), LeaderEpoch(5))));
+        }
+    }
+
+    #[test]
+    fn only_the_last_record_moves_the_position_to_the_end_of_the_chunk() {
+        let mut decoding = Decoding::new(chunk(Compression::None, 0));
+        for expected in [1, 2, 3, 4, 5, 9] {
+            decoding.next_record().unwrap().unwrap();
+            assert_eq!(decoding.resume_offset(), Offset(expected));
         }
     }
 
