@@ -19,6 +19,14 @@ fn json(dev: &Dev, args: &[&str]) -> Value {
     serde_json::from_str(&dev.cli(args).args(["-o", "json"]).run().ok().text()).unwrap()
 }
 
+/// Waits until the topic has no open transaction. Markers are written after a commit or abort is answered.
+#[track_caller]
+fn await_markers(dev: &Dev, topic: &str) {
+    eventually("all transactions have their markers", || {
+        (json(dev, &["transaction", "list", "--topic", topic]) == Value::Array(Vec::new())).then_some(())
+    });
+}
+
 #[test]
 fn the_input_counts_when_it_is_committed() {
     let dev = Dev::start();
@@ -160,6 +168,32 @@ fn a_transaction_is_committed_after_its_time_while_the_input_waits() {
     producer.write(b"x\n");
     eventually("the record is committed", || (committed(&dev, "t") == "x\n").then_some(()));
     assert!(producer.is_running());
+}
+
+#[test]
+fn a_transaction_is_committed_after_its_time_while_the_input_is_ready() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    // With 0 ms, the time is over after each record, on a machine of any speed.
+    let args = ["produce", "t", "--transactional-id", "a", "--transaction-ms", "0", "-o", "json"];
+    let text = dev.cli(&args).input("1\n2\n3\n").run().ok().text();
+    assert_eq!(text.matches(r#"{"transaction":"committed","records":1}"#).count(), 3, "{text}");
+}
+
+#[test]
+fn a_command_whose_output_is_closed_reports_the_abort() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    let bootstrap = dev.addr().to_string();
+    let args = ["produce", "t", "--transactional-id", "a", "-o", "json", "--bootstrap", &bootstrap];
+    let mut producer = RunningCommand::start(&args);
+    producer.close_stdout();
+    eventually("the command stops reading", || (!producer.write(b"x\n")).then_some(()));
+    assert_eq!(producer.wait().code(), Some(1));
+    let told = producer.stderr_text();
+    assert!(told.contains("the transaction is aborted, because standard output"), "{told}");
+    await_markers(&dev, "t");
+    assert_eq!(committed(&dev, "t"), "");
 }
 
 /// An open transaction would hold back readers until its timeout.

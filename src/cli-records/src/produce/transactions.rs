@@ -3,6 +3,7 @@
 use super::input::{Input, InputRecord};
 use super::{Sending, Target};
 use futures_util::future::BoxFuture;
+use std::io::{self, Write};
 use std::time::Duration;
 use thalweg_cli_base::error::CliError;
 use thalweg_cli_base::leader::warn_without_leader;
@@ -103,11 +104,21 @@ async fn write(
             }
             next = match until {
                 None => input.next().await?,
+                // `timeout_at` does not check the time if a record is ready.
+                Some(until) if Instant::now() >= until => None,
                 Some(until) => timeout_at(until, input.next()).await.unwrap_or(Ok(None))?,
             };
         }
         drop(target);
         if !is_read {
+            // The printer's error ends the command, but has no message if a pipe was closed. Standard error
+            // may be the same pipe, and then `eprintln!` would panic before the abort.
+            let _ = writeln!(
+                io::stderr(),
+                "error: the transaction is aborted, because standard output cannot be written \
+                 (records committed before it: {})",
+                committed.records
+            );
             return Ok(());
         }
         if input.is_stopped && is_whole {
