@@ -93,7 +93,8 @@ impl Transactional {
         self.write_records(topic, partition, records).await
     }
 
-    async fn write_records(
+    /// Writes these records to one partition.
+    pub async fn write_records(
         &mut self,
         topic: &str,
         partition: i32,

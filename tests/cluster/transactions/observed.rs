@@ -5,7 +5,7 @@ use crate::harness::{
 };
 use std::io::{Read, Write};
 use std::time::Duration;
-use thalweg_proto::v1::{EndTransactionRequest, TransactionOutcome};
+use thalweg_proto::v1::{EndTransactionRequest, Record, RecordSet, TransactionOutcome};
 use thalweg_runtime::telemetry::receiver::OtlpReceiver;
 use tokio::runtime::Runtime;
 
@@ -61,6 +61,37 @@ fn metrics_count_open_committed_and_aborted_transactions() {
     }
     let age = || metric(&address, "thalweg_transactions_oldest_open_seconds", "");
     eventually("the open transaction has an age", || (age() > 0.0).then_some(()));
+}
+
+#[test]
+fn the_idle_time_of_a_transaction_ignores_the_timestamps_of_its_records() {
+    const YEAR_SECONDS: f64 = 365.0 * 86_400.0;
+    let (runtime, address) = (Runtime::new().unwrap(), format!("127.0.0.1:{}", free_ports(1)[0]));
+    let dev = Dev::start_with_variables(vec![("THALWEG_METRICS_LISTEN", address.clone())]);
+    let mut producer = run_transactions(&runtime, &dev, &[]);
+    let from_1970 = Record { timestamp_ms: Some(1_000), ..Default::default() };
+    runtime.block_on(producer.write_records("t", 0, RecordSet { records: vec![from_1970] })).unwrap();
+    let idle = eventually("the transaction is idle", || {
+        let idle = metric(&address, "thalweg_topic_transaction_idle_seconds", "topic=\"t\"");
+        (idle > 0.0).then_some(idle)
+    });
+    assert!(idle < YEAR_SECONDS, "{idle} s is the age of the record's timestamp");
+}
+
+#[test]
+fn a_metric_counts_transactions_that_time_out() {
+    let (runtime, address) = (Runtime::new().unwrap(), format!("127.0.0.1:{}", free_ports(1)[0]));
+    let dev = Dev::start_with_variables(vec![("THALWEG_METRICS_LISTEN", address.clone())]);
+    run_transactions(&runtime, &dev, &[TransactionOutcome::Abort]);
+    let timed_out = || metric(&address, "thalweg_transactions_timed_out_total", "");
+    assert_eq!(timed_out(), 0.0, "an abort by the producer does not count");
+    // On a slow machine, the transaction can time out during the write. Then the write fails.
+    let written = runtime.block_on(async {
+        let api = Api::connect(&dev).await;
+        let mut producer = Transactional::open_for(&api, "slow", Duration::from_secs(1)).await.unwrap();
+        producer.write("t", 0, &["open"]).await
+    });
+    eventually(&format!("the timeout is counted after {written:?}"), || (timed_out() == 1.0).then_some(()));
 }
 
 #[test]

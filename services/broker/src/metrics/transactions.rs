@@ -5,7 +5,6 @@ use crate::transaction::marker_counts::MarkerCounts;
 use std::sync::atomic::Ordering;
 use thalweg_core::Timestamp;
 use thalweg_partition::replicas::Partition;
-use thalweg_partition::transaction::producers;
 use thalweg_runtime::observe::{Family, Samples};
 
 pub(super) static MARKERS: Family = Family::counter(
@@ -20,7 +19,7 @@ pub(super) static UNDECIDED: Family = Family::gauge(
 );
 pub(super) static IDLE: Family = Family::gauge(
     "thalweg_topic_transaction_idle_seconds",
-    "How long ago the last record of an open transaction was written, by the record's timestamp; the largest value of the topic. Far above transaction.max.timeout.ms: the transaction hangs.",
+    "How long ago the last record of an open transaction was written, by the broker's clock; the largest value of the topic. A restart of the broker resets it. Far above transaction.max.timeout.ms: the transaction hangs.",
     &["topic"],
 );
 
@@ -41,8 +40,8 @@ impl OpenTransactions {
         let undecided = log.high_watermark().get() - log.last_stable_offset().get();
         partition.leading().filter(|_| undecided > 0)?;
         let idle = |last: Timestamp| now.millis_since(last).max(0);
-        let open = producers(partition, true, MAX_OPEN);
-        let idle_ms = open.iter().map(|producer| idle(producer.last_timestamp)).max().unwrap_or(0);
+        let open = log.producers(true, MAX_OPEN);
+        let idle_ms = open.iter().map(|producer| idle(producer.last_seen)).max().unwrap_or(0);
         Some(OpenTransactions { undecided: undecided.unsigned_abs(), idle_ms })
     }
 
