@@ -8,6 +8,7 @@
 //! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from. If unset, this test is skipped |
 
 mod load;
+mod old_clients;
 mod readers;
 mod times;
 mod tls;
@@ -175,6 +176,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
     transactions::work(&cluster);
+    old_clients::work(&cluster, &old);
 
     // Older versions are refused after the upgrade, with an error that explains it.
     for process in [Process::Coordinator(1), Process::Broker(1)] {

@@ -75,6 +75,11 @@ impl Cli {
         Cli { command, input: Vec::new() }
     }
 
+    /// Creates a command of another version of the program.
+    pub fn with_program(program: &Path, args: &[&str]) -> Cli {
+        Cli { command: program_in(Some(program), None), input: Vec::new() }.args(args)
+    }
+
     /// Adds arguments.
     pub fn args(mut self, args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Cli {
         self.command.args(args);
