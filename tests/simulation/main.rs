@@ -206,6 +206,7 @@ fn no_seed_shows_an_anomaly() {
     );
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
     assert!(total.simulated >= Duration::from_secs(7_200) && total.faults >= 600, "the set is too small");
+    assert!(total.transactions > 0, "no transaction was committed");
 }
 
 fn describe(plan: &Plan, outcome: &Outcome) {

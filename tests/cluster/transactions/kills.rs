@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `THALWEG_TRANSACTION_KILLS` | number of kills, by default 3 |
 
-use crate::harness::{Cluster, ContinuousProducer, Pace, Random, eventually};
+use crate::harness::{Cluster, ContinuousProducer, Pace, Random, await_group, eventually};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -130,10 +130,10 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
     for round in 0..kills() {
         await_progress(&cluster, &mut program);
         let victim = match (round, random.below(8)) {
-            // A short run kills the program, a coordinator and a broker.
-            (0, _) | (3.., 0 | 1) => Victim::Program,
-            (1, _) | (3.., 2 | 3) => Victim::Coordinator(random.choose(&cluster.coordinator_ids())),
-            (2, _) | (_, 4..=6) => Victim::Broker(random.choose(&cluster.broker_ids())),
+            // A short run kills the program, a coordinator and a broker. The fourth kill hits a controller.
+            (0, _) | (4.., 0 | 1) => Victim::Program,
+            (1, _) | (4.., 2 | 3) => Victim::Coordinator(random.choose(&cluster.coordinator_ids())),
+            (2, _) | (4.., 4..=6) => Victim::Broker(random.choose(&cluster.broker_ids())),
             _ => Victim::Controller(random.choose(&cluster.controller_ids())),
         };
         let gone = Duration::from_millis(random.below(GONE_MS));
@@ -170,6 +170,16 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
         compare(topic, &expected, &found);
     }
     program.kill();
+    // The source has no markers, so a partition's end is the number of its records.
+    await_group(&bootstrap, "billing", "at the end of the source", |group| {
+        let found = group["partitions"].as_array().unwrap();
+        expected.iter().all(|(partition, values)| {
+            let end = values.len();
+            found.iter().any(|one| {
+                one["partition"] == *partition && one["current_offset"] == end && one["log_end_offset"] == end
+            })
+        })
+    });
     // Nothing is processed again later.
     for topic in RESULTS {
         compare(topic, &expected, &committed(&cluster, topic));

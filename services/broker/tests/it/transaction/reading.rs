@@ -33,6 +33,20 @@ async fn fill(channel: &Channel, groups: &Groups) -> Producer {
 
 async fn latest(channel: &Channel, isolation: v1::IsolationLevel) -> i64 {
     let wanted = v1::ListOffsetsPartition { topic: "t".into(), ..Default::default() };
+    list_offset(channel, wanted, isolation).await
+}
+
+async fn offset_at(channel: &Channel, timestamp_ms: i64, isolation: v1::IsolationLevel) -> i64 {
+    let spec = v1::OffsetSpec::Timestamp as i32;
+    let wanted = v1::ListOffsetsPartition { topic: "t".into(), spec, timestamp_ms, ..Default::default() };
+    list_offset(channel, wanted, isolation).await
+}
+
+async fn list_offset(
+    channel: &Channel,
+    wanted: v1::ListOffsetsPartition,
+    isolation: v1::IsolationLevel,
+) -> i64 {
     let request = v1::ListOffsetsRequest {
         partitions: vec![wanted],
         isolation_level: isolation as i32,
@@ -66,6 +80,7 @@ fn offsets(data: &v1::PartitionData) -> Vec<i64> {
 async fn every_way_to_read_respects_the_isolation_level_at_any_broker() {
     let (brokers, groups, _coordinator) = setup_brokers().await;
     let mut producer = fill(&brokers.members[&0].channel, &groups).await;
+    let mut tails = Vec::new();
     for via in 0..3 {
         let channel = &brokers.members[&via].channel;
         assert_eq!(committed(channel, "t", 0).await, ["plain", "committed"], "at {via}");
@@ -83,21 +98,55 @@ async fn every_way_to_read_respects_the_isolation_level_at_any_broker() {
                 assert_eq!((data.last_stable_offset, data.high_watermark), (5, 6));
             }
         }
-        // A reader may start in the open transaction, and waits for its end.
-        let request = v1::TailRequest {
-            topic: "t".into(),
-            start: v1::TailStart::Offset as i32,
-            partitions: vec![0],
-            offset: 6,
-            isolation_level: ReadCommitted as i32,
-            ..Default::default()
-        };
-        within(ConsumerServiceClient::new(channel.clone()).tail(request)).await.unwrap();
+        // A reader may start at the open transaction or in it, and waits for its end.
+        for (offset, expected) in [(5, &["open", "later"][..]), (6, &["later"][..])] {
+            let request = v1::TailRequest {
+                topic: "t".into(),
+                start: v1::TailStart::Offset as i32,
+                partitions: vec![0],
+                offset,
+                max_records: expected.len() as u64,
+                isolation_level: ReadCommitted as i32,
+                ..Default::default()
+            };
+            let tail = within(ConsumerServiceClient::new(channel.clone()).tail(request)).await.unwrap();
+            tails.push((tail, expected));
+        }
+    }
+    producer.send("t", 0, "later").await.unwrap();
+    for (tail, _) in &mut tails {
+        let early = tokio::time::timeout(Duration::from_millis(50), tail.message()).await;
+        assert!(early.is_err(), "before the commit: {early:?}");
     }
     producer.commit().await.unwrap();
     groups.transactions.completed("p").await;
     let channel = &brokers.members[&2].channel;
-    assert_eq!(committed(channel, "t", 0).await, ["plain", "committed", "open"]);
+    assert_eq!(committed(channel, "t", 0).await, ["plain", "committed", "open", "later"]);
+    for (mut tail, expected) in tails {
+        let mut found: Vec<String> = Vec::new();
+        while let Some(message) = tokio::time::timeout(TEST_TIMEOUT, tail.message()).await.unwrap().unwrap() {
+            found.extend(message.records.iter().map(value_of));
+        }
+        assert_eq!(found, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_lookup_by_time_finds_a_record_when_it_is_committed() {
+    let setup = setup().await;
+    let channel = &setup.cluster.channel;
+    let at = |millis: i64| vec![v1::Record { timestamp_ms: Some(millis), ..record(None, "x") }];
+    let mut producer = setup.producer("p").await;
+    let plain = produce_records("t", Some(0), at(1_000));
+    within(ProducerServiceClient::new(channel.clone()).produce(plain)).await.unwrap();
+    let payload = Some(v1::produce_request::Payload::Records(v1::RecordSet { records: at(2_000) }));
+    producer.produce(v1::ProduceRequest { payload, ..producer.request("t", 0, "x") }).await.unwrap();
+    assert_eq!(offset_at(channel, 500, ReadCommitted).await, 0);
+    assert_eq!(offset_at(channel, 1_500, ReadUncommitted).await, 1);
+    assert_eq!(offset_at(channel, 1_500, ReadCommitted).await, -1);
+    producer.commit().await.unwrap();
+    setup.groups.transactions.completed("p").await;
+    assert_eq!(offset_at(channel, 1_500, ReadCommitted).await, 1);
 }
 
 #[tokio::test]
