@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod acks;
 mod broker;
 mod byte_budget;
 mod clock_check;

@@ -6,7 +6,7 @@ mod transactions;
 
 use crate::callers_span::callers_span;
 use indicatif::{ProgressBar, ProgressStyle};
-use input::{Input, InputRecord, Place};
+use input::{Input, InputRecord, LineLocation};
 use outcomes::{Failure, Printer, Results};
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -203,7 +203,7 @@ impl Sending<'_> {
 }
 
 /// Puts the place of a record before an error that concerns only this record.
-fn at(place: Option<&Place>, error: &impl Display) -> String {
+fn at(place: Option<&LineLocation>, error: &impl Display) -> String {
     place.map_or_else(|| error.to_string(), |place| format!("{place}: {error}"))
 }
 

@@ -13,7 +13,7 @@
 //! | type | made by | purpose |
 //! |---|---|---|
 //! | [`Producer`] | [`Client::producer`] | sends records |
-//! | [`TransactionalProducer`] | [`Client::transactional_producer`] | sends records and consumer offsets that count together |
+//! | [`TransactionalProducer`] | [`Client::transactional_producer`] | writes records and consumer offsets atomically |
 //! | [`Consumer`] | [`Client::consumer`] | reads topics as a member of a consumer group |
 //! | [`PartitionReader`] | [`Client::reader`] | reads chosen partitions without a group |
 //! | [`Admin`] | [`Client::admin`] | manages topics, groups and the cluster |

@@ -15,7 +15,7 @@ mod collector_tls;
 mod counts;
 mod export;
 mod log;
-mod logs;
+mod log_export;
 mod metrics;
 mod otlp_exporter;
 mod outage_log;
@@ -122,7 +122,7 @@ fn begin(
     settings: &Settings,
     about: ServiceInfo,
     registry: Option<&Registry>,
-) -> (Option<Export>, Option<logs::LogLayer>) {
+) -> (Option<Export>, Option<log_export::LogLayer>) {
     if !settings.exports() {
         return (None, None);
     }

@@ -9,13 +9,13 @@ use thalweg_proto::v1::{self, TransactionOutcome, produce_request::Payload};
 use tonic::{Response, Status};
 
 /// How long a call is repeated: for example until the coordinator of a new id is ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Time between two attempts.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Repeats a call as long as its error says that this can help.
 pub async fn repeated<T>(call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, Status> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIME_LIMIT;
     loop {
         let status = match within("a call", call()).await {
             Ok(answer) => return Ok(answer.into_inner()),
@@ -153,7 +153,7 @@ impl Transactional {
 /// transaction holds the reader back.
 pub async fn committed_values(api: &Api, topic: &str, partition: i32) -> Vec<String> {
     let end = api.end_offset(topic, partition).await;
-    let (mut values, mut next, limit) = (Vec::new(), 0, Instant::now() + PATIENCE);
+    let (mut values, mut next, limit) = (Vec::new(), 0, Instant::now() + TIME_LIMIT);
     while next < end {
         assert!(Instant::now() < limit, "{topic}-{partition}: a transaction is open at {next} of {end}");
         let request = v1::FetchRequest {

@@ -2,7 +2,7 @@
 
 use super::audit::Audit;
 use super::config::{AccessConfig, AccessMode, SecretHash};
-use super::pace::Paces;
+use super::quota::QuotaUsages;
 use super::rights::{Access, Limited};
 use http::header::AUTHORIZATION;
 use http::{Extensions, HeaderMap, Uri};
@@ -59,7 +59,7 @@ pub struct AccessControl {
     /// The metadata version of the last change of rules, roles or tokens.
     changes: watch::Sender<MetadataVersion>,
     audit: Audit,
-    paces: Paces,
+    quota_usages: QuotaUsages,
     /// Limits the calls that wait for a new token.
     waiting: Semaphore,
 }
@@ -82,7 +82,7 @@ impl AccessControl {
             metadata,
             clock,
             audit: Audit::default(),
-            paces: Paces::default(),
+            quota_usages: QuotaUsages::default(),
             waiting: Semaphore::new(MAX_WAITING),
         }
     }
@@ -103,8 +103,8 @@ impl AccessControl {
     }
 
     /// How much each caller has used.
-    pub fn paces(&self) -> &Paces {
-        &self.paces
+    pub fn quota_usages(&self) -> &QuotaUsages {
+        &self.quota_usages
     }
 
     /// Whether the principal may do everything.

@@ -8,10 +8,10 @@ const FIRST_CLEANUP: usize = 64;
 
 /// The connections on which a caller has made calls.
 #[derive(Debug, Default)]
-pub struct Connections(Mutex<Known>);
+pub struct Connections(Mutex<OpenConnections>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct OpenConnections {
     /// By the address of the value that the requests of a connection share. The address is not used again as long as the entry
     /// exists.
     connections: HashMap<usize, Weak<()>>,
@@ -19,7 +19,7 @@ struct Known {
     open: usize,
 }
 
-impl Known {
+impl OpenConnections {
     fn clean_up(&mut self) {
         self.connections.retain(|_, connection| connection.strong_count() > 0);
         self.open = self.connections.len();
@@ -34,7 +34,7 @@ impl Connections {
         if known.connections.contains_key(&address) {
             return true;
         }
-        let is_full = |known: &Known| known.connections.len() as u64 >= limit;
+        let is_full = |known: &OpenConnections| known.connections.len() as u64 >= limit;
         if is_full(&known) || known.connections.len() >= FIRST_CLEANUP.max(2 * known.open) {
             known.clean_up();
         }

@@ -3,8 +3,8 @@
 
 use super::authenticate::AccessControl;
 use super::methods::Method;
-use super::pace::{Throttle, Use};
 use super::paced_body::PacedBody;
+use super::quota::{Throttle, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};

@@ -7,7 +7,7 @@
 //!   stream ◄── layer: ends when the credential or a used right is gone
 //! ```
 //! Only the port for clients checks access. Other servers have checked their clients themselves.
-//! `thalweg_core::access` evaluates the rules. `pace.rs` enforces quotas.
+//! `thalweg_core::access` evaluates the rules. `quota.rs` enforces quotas.
 
 mod answers;
 mod audit;
@@ -15,12 +15,12 @@ mod authenticate;
 mod config;
 mod connections;
 mod fetch_stream;
-mod guesses;
 mod layer;
+mod login_throttle;
 mod methods;
-mod pace;
 mod paced_body;
 mod passwords;
+mod quota;
 mod request_text;
 mod requests;
 mod rights;

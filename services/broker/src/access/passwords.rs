@@ -1,7 +1,7 @@
 //! [`Passwords`]: hashes and checks passwords. Hashes are slow and take much memory on purpose, so few run at the same
 //! time, and few callers wait for them.
 
-use super::guesses::Guesses;
+use super::login_throttle::LoginThrottle;
 use argon2::{Algorithm, Argon2, Params, Version};
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ pub struct Passwords {
     callers: Arc<Semaphore>,
     addresses: Addresses,
     running: Arc<Semaphore>,
-    guesses: Guesses,
+    login_throttle: LoginThrottle,
 }
 
 /// The number of places of each address that has any.
@@ -38,12 +38,12 @@ type Addresses = Arc<Mutex<HashMap<IpAddr, usize>>>;
 
 /// The place of one caller. It is free again when this is dropped.
 #[derive(Debug)]
-struct Place {
+struct QueueSlot {
     _permit: OwnedSemaphorePermit,
     address: Option<(Addresses, IpAddr)>,
 }
 
-impl Drop for Place {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         let Some((addresses, address)) = &self.address else { return };
         let mut addresses = addresses.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,7 +62,7 @@ impl Default for Passwords {
             callers: Arc::new(Semaphore::new(MAX_CALLERS)),
             addresses: Addresses::default(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
-            guesses: Guesses::default(),
+            login_throttle: LoginThrottle::default(),
         }
     }
 }
@@ -94,7 +94,7 @@ impl Passwords {
         }
         // The permit comes first, so that a refused caller is not counted as a guess.
         let caller = self.enter(from)?;
-        if let Err(wait) = self.guesses.begin(user, from, Instant::now()) {
+        if let Err(wait) = self.login_throttle.begin(user, from, Instant::now()) {
             let seconds = wait.as_secs() + 1;
             let message = format!("too many failed logins of {user}; try again in {seconds} s");
             return Err(ApiError::new(ErrorCode::Throttled, message));
@@ -105,12 +105,12 @@ impl Passwords {
         if !(bool::from(hash.ct_eq(&expected)) && known.is_some()) {
             return Err(wrong());
         }
-        self.guesses.succeeded(user, from);
+        self.login_throttle.succeeded(user, from);
         Ok(())
     }
 
     /// Takes a place for a caller. `from` is the address of a caller that has not authenticated yet.
-    fn enter(&self, from: Option<IpAddr>) -> Result<Place, ApiError> {
+    fn enter(&self, from: Option<IpAddr>) -> Result<QueueSlot, ApiError> {
         let busy = || ApiError::new(ErrorCode::Throttled, "too many passwords are being checked; try again");
         let permit = Arc::clone(&self.callers).try_acquire_owned().map_err(|_| busy())?;
         if let Some(from) = from {
@@ -121,7 +121,7 @@ impl Passwords {
             }
             *count += 1;
         }
-        Ok(Place { _permit: permit, address: from.map(|from| (Arc::clone(&self.addresses), from)) })
+        Ok(QueueSlot { _permit: permit, address: from.map(|from| (Arc::clone(&self.addresses), from)) })
     }
 
     async fn run(&self, password: String, salt: [u8; 16]) -> Result<[u8; 32], ApiError> {
@@ -129,7 +129,12 @@ impl Passwords {
         self.run_as(caller, password, salt).await
     }
 
-    async fn run_as(&self, caller: Place, password: String, salt: [u8; 16]) -> Result<[u8; 32], ApiError> {
+    async fn run_as(
+        &self,
+        caller: QueueSlot,
+        password: String,
+        salt: [u8; 16],
+    ) -> Result<[u8; 32], ApiError> {
         let internal = |_| ApiError::new(ErrorCode::Internal, "the password could not be hashed");
         let running = Arc::clone(&self.running).acquire_owned().await.map_err(|_| internal(()))?;
         let hashed = tokio::task::spawn_blocking(move || {

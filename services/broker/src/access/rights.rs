@@ -2,7 +2,7 @@
 
 use super::audit::{EndedChange, Origin};
 use super::authenticate::{AccessControl, Credential};
-use super::pace::{Throttle, Use};
+use super::quota::{Throttle, Use};
 use super::request_text::{AnyRequest, describe};
 use http::{Extensions, Uri};
 use std::collections::{HashMap, HashSet};

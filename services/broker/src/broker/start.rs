@@ -28,7 +28,7 @@ use thalweg_client::controllers::{ClusterClock, watch_metadata};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{ClusterId, MetadataVersion};
 use thalweg_partition::connections::Connections;
-use thalweg_partition::recovery::{self, Known, save_metadata};
+use thalweg_partition::recovery::{self, PreviousMetadata, save_metadata};
 use thalweg_partition::repair::{self, ScanCounts};
 use thalweg_partition::replicas::{HandOverRequests, IsrChecks, ReplicaManager};
 use thalweg_partition::replication::follower::{FollowerConfig, FollowerContext, follow_leaders};
@@ -107,7 +107,7 @@ struct Opened {
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
-    known: Known,
+    known: PreviousMetadata,
 }
 
 async fn join_cluster(
@@ -366,7 +366,7 @@ async fn open_logs(
     cluster_id: ClusterId,
     commit_mode: CommitMode,
     image: Arc<MetadataImage>,
-) -> Result<(Arc<LogManager>, Known), StartError> {
+) -> Result<(Arc<LogManager>, PreviousMetadata), StartError> {
     let manager_config = LogManagerConfig {
         commit_mode,
         ..LogManagerConfig::new(config.data_dirs.clone(), cluster_id, config.node_id)
@@ -380,7 +380,7 @@ async fn apply_first_metadata(
     replicas: &Arc<ReplicaManager>,
     clock: &Arc<ClusterClock>,
     image: Arc<MetadataImage>,
-    known: Known,
+    known: PreviousMetadata,
 ) -> Result<(), StartError> {
     let (replicas, clock) = (Arc::clone(replicas), Arc::clone(clock));
     blocking::run(move || recovery::first_metadata(&replicas, &clock, &image, &known))

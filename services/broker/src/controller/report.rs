@@ -9,7 +9,7 @@ use std::time::Duration;
 use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, TopicId};
 use thalweg_partition::SetAside;
 use thalweg_partition::problems::ProblemKind;
-use thalweg_partition::recovery::{Known, held_replicas, set_aside_topics};
+use thalweg_partition::recovery::{PreviousMetadata, held_replicas, set_aside_topics};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
@@ -52,7 +52,7 @@ pub async fn report_outdated_metadata(
 pub struct Reporter {
     node: Arc<Node>,
     /// The metadata of another history that this broker had saved.
-    lost: Known,
+    lost: PreviousMetadata,
     /// The report about outdated metadata, if the controllers have not received it yet.
     outdated: Option<internal::OutdatedMetadata>,
     /// How long partitions have been without a leader.
@@ -70,7 +70,11 @@ pub struct Reporter {
 impl Reporter {
     /// Creates the reporter of this broker. `outdated` is a report that the controllers did not receive at
     /// the start.
-    pub fn new(node: Arc<Node>, lost: Known, outdated: Option<internal::OutdatedMetadata>) -> Reporter {
+    pub fn new(
+        node: Arc<Node>,
+        lost: PreviousMetadata,
+        outdated: Option<internal::OutdatedMetadata>,
+    ) -> Reporter {
         Reporter {
             node,
             lost,

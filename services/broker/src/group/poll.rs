@@ -108,7 +108,7 @@ pub async fn poll(
     let wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_WAIT_MS).into());
     let caller = &caller.within(wait + EXTRA_TIME);
     let mut polling = Polling::begin(node, caller, &request)?;
-    let wanted = Wanted::of(node, caller, &request)?;
+    let wanted = PollLimits::of(node, caller, &request)?;
     polling.commit_if_due().await?;
     polling.seek(&request.seek)?;
     polling.update_assignment().await?;
@@ -118,15 +118,15 @@ pub async fn poll(
 
 /// The checked limits of the request.
 #[derive(Debug, Clone, Copy)]
-struct Wanted {
+struct PollLimits {
     records: u64,
     bytes: usize,
     min_bytes: u32,
     until: Instant,
 }
 
-impl Wanted {
-    fn of(node: &Node, caller: &Caller, request: &v1::PollRequest) -> Result<Wanted, ApiError> {
+impl PollLimits {
+    fn of(node: &Node, caller: &Caller, request: &v1::PollRequest) -> Result<PollLimits, ApiError> {
         let most = node.config.limits.max_fetch_bytes;
         let in_range = |field: &str, value: u32, most: u32| match (1..=most).contains(&value) {
             true => Ok(value),
@@ -144,7 +144,7 @@ impl Wanted {
         let until = Instant::now() + Duration::from_millis(wait.into());
         let deadline =
             caller.deadline.map(|deadline| deadline.checked_sub(ANSWER_MARGIN).unwrap_or(deadline));
-        Ok(Wanted {
+        Ok(PollLimits {
             records: in_range("max_records", request.max_records.unwrap_or(DEFAULT_RECORDS), MAX_RECORDS)?
                 .into(),
             bytes: in_range("max_bytes", request.max_bytes.unwrap_or(DEFAULT_BYTES.min(most)), most)?

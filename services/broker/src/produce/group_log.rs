@@ -9,7 +9,8 @@
 //! only that partition's answers.
 
 use super::fence::Writer;
-use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, timed_out, yield_to_transport};
+use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
+use crate::acks::timed_out;
 use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::stopping::Stopping;

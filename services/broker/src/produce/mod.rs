@@ -263,14 +263,6 @@ pub fn weight(request: &v1::ProduceRequest) -> usize {
     payload_bytes(request).max(decoded)
 }
 
-/// The error for a request whose acks did not come in time.
-pub fn timed_out() -> ApiError {
-    ApiError::new(
-        ErrorCode::RequestTimedOut,
-        "the acks did not arrive in time; the write may or may not survive (retry, with an idempotent producer to avoid duplicates)",
-    )
-}
-
 impl ProduceOptions {
     fn appended(&self, parts: Vec<Part>, places: Vec<(u32, i32)>) -> AppendedRequest {
         AppendedRequest { acks: self.acks, timeout: self.timeout, parts, places }

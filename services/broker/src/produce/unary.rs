@@ -1,9 +1,10 @@
 //! The unary Produce: appends the records, waits for the acks and answers.
 
 use super::fence::Writer;
-use super::request::{Acks, DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
+use super::request::{DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
 use super::transactional::transaction_of;
-use super::{AppendedRequest, Appender, timed_out, weight};
+use super::{AppendedRequest, Appender, weight};
+use crate::acks::{timed_out, wait_for_acks};
 use crate::coordinator::Caller;
 use crate::node::Node;
 use crate::trace;
@@ -11,7 +12,6 @@ use crate::transaction::join::{explain, join};
 use crate::transaction::join_span::JoinSpan;
 use opentelemetry::trace::SpanContext;
 use thalweg_core::{ErrorCode, Offset};
-use thalweg_partition::append::Write;
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -93,19 +93,6 @@ async fn append(
 async fn settle(appended: &AppendedRequest) {
     while let Some(write) = appended.waiting().next() {
         wait_for_acks(write, appended.acks).await;
-    }
-}
-
-/// Waits until the write has reached what `acks` ask for, or never will.
-pub async fn wait_for_acks(write: &Write, acks: Acks) {
-    let (waiter, registration) = write.partition.new_waiter();
-    loop {
-        registration.acknowledge();
-        if !write.is_waiting(acks) {
-            return;
-        }
-        waiter.marked().await;
-        waiter.take_ready(&mut Vec::new());
     }
 }
 

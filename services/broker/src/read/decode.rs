@@ -14,7 +14,7 @@ const HEADER_OVERHEAD: usize = 12;
 
 /// Which records to decode.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted {
+pub struct RecordSelection {
     /// The first offset.
     pub from: Offset,
     /// Stop before this offset.
@@ -42,7 +42,7 @@ pub struct Decoded {
 }
 
 /// Decodes whole batches. `scratch` holds decompressed data and is reused.
-pub fn decode(data: &Bytes, wanted: Wanted, scratch: &mut Vec<u8>) -> Result<Decoded, BatchError> {
+pub fn decode(data: &Bytes, wanted: RecordSelection, scratch: &mut Vec<u8>) -> Result<Decoded, BatchError> {
     let mut out = Decoded { records: Vec::new(), next_offset: wanted.from, bytes: 0, is_complete: false };
     for batch in BatchIter::new(data) {
         let batch = batch?;
@@ -145,8 +145,8 @@ mod tests {
         builder.finish(ProducerStamp::NONE)
     }
 
-    fn wanted(from: i64) -> Wanted {
-        Wanted {
+    fn wanted(from: i64) -> RecordSelection {
+        RecordSelection {
             from: Offset(from),
             until: None,
             max_bytes: 1 << 20,
@@ -175,9 +175,9 @@ mod tests {
     fn a_batch_is_split_at_the_limits_and_continues_there() {
         let data = batch(Compression::Zstd, &["a", "b", "c"]);
         for bound in [
-            Wanted { max_bytes: 1, ..wanted(1) },
-            Wanted { max_records: 1, ..wanted(1) },
-            Wanted { until: Some(Offset(2)), ..wanted(1) },
+            RecordSelection { max_bytes: 1, ..wanted(1) },
+            RecordSelection { max_records: 1, ..wanted(1) },
+            RecordSelection { until: Some(Offset(2)), ..wanted(1) },
         ] {
             let decoded = decode(&data, bound, &mut Vec::new()).unwrap();
             assert_eq!((values(&decoded), decoded.next_offset), (vec![&b"b"[..]], Offset(2)));

@@ -374,7 +374,7 @@ fn decoded(
     options: &ReadOptions,
     last: Chunk,
 ) -> Result<Chunk, ApiError> {
-    let wanted = decode::Wanted {
+    let wanted = decode::RecordSelection {
         from,
         until: None,
         max_bytes: max_bytes.max(1),

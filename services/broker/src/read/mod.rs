@@ -219,7 +219,7 @@ fn records(
     amount: Amount,
     scratch: &mut Vec<u8>,
 ) -> Result<(Vec<v1::Record>, usize, Offset), ApiError> {
-    let wanted = decode::Wanted {
+    let wanted = decode::RecordSelection {
         from,
         until: amount.until,
         max_bytes: amount.max_bytes,

@@ -10,10 +10,9 @@
 //! markers again that were not acknowledged in time. So one slow partition does not hold up other transactions.
 
 use super::{call, check};
+use crate::acks::{timed_out, wait_for_acks};
 use crate::coordinator::Caller;
 use crate::node::Node;
-use crate::produce::timed_out;
-use crate::produce::unary::wait_for_acks;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,9 +2,8 @@
 //! and the abort of a transaction that hangs in one partition.
 
 use super::check;
+use crate::acks::{timed_out, wait_for_acks};
 use crate::node::Node;
-use crate::produce::timed_out;
-use crate::produce::unary::wait_for_acks;
 use crate::read::check_routing;
 use thalweg_core::{Moment, Offset};
 use thalweg_partition::append::{Acks, Progress};

@@ -32,7 +32,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(5);
 
 /// An internal topic and its wanted settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Wanted {
+struct InternalTopicSpec {
     name: &'static str,
     /// What the topic is for.
     users: &'static str,
@@ -46,7 +46,7 @@ struct Wanted {
 /// An internal topic that this controller creates while it leads. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct InternalTopic {
-    wanted: Wanted,
+    wanted: InternalTopicSpec,
     /// Whether anybody needs the topic.
     is_needed: Arc<watch::Sender<bool>>,
 }
@@ -54,7 +54,7 @@ pub struct InternalTopic {
 impl InternalTopic {
     /// `__consumer_offsets`. It is always needed.
     pub fn offsets(config: &ControllerConfig) -> InternalTopic {
-        let wanted = Wanted {
+        let wanted = InternalTopicSpec {
             name: OFFSETS_TOPIC,
             users: "groups",
             partitions: config.offsets_topic_partitions,
@@ -65,7 +65,7 @@ impl InternalTopic {
 
     /// `__transaction_state`. It is needed from the first call of [`create`](InternalTopic::create) on.
     pub fn transactions(config: &ControllerConfig) -> InternalTopic {
-        let wanted = Wanted {
+        let wanted = InternalTopicSpec {
             name: TRANSACTIONS_TOPIC,
             users: "transactions",
             partitions: config.transactions_topic_partitions,
@@ -192,7 +192,7 @@ enum Next {
     Create,
 }
 
-fn next(image: &MetadataImage, wanted: Wanted, is_needed: bool) -> Next {
+fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Next {
     let needed_level = if wanted.name == TRANSACTIONS_TOPIC { TRANSACTIONS_LEVEL } else { 0 };
     match image.topic(wanted.name) {
         _ if !is_needed => Next::Nothing,
@@ -213,7 +213,7 @@ fn replica_takers(image: &MetadataImage) -> usize {
 }
 
 /// Logs why the topic cannot be created.
-fn log_wait(next: Next, image: &MetadataImage, wanted: Wanted) {
+fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
     match next {
         Next::AwaitBrokers => tracing::warn!(
             topic = wanted.name,
@@ -231,10 +231,10 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: Wanted) {
     }
 }
 
-impl Wanted {
+impl InternalTopicSpec {
     /// The error for a caller that needs the topic.
     fn refusal(self, waits: Next, image: &MetadataImage) -> ApiError {
-        let Wanted { name, users, replication_factor, .. } = self;
+        let InternalTopicSpec { name, users, replication_factor, .. } = self;
         match waits {
             Next::AwaitLevel => {
                 let message = format!(
@@ -265,8 +265,8 @@ impl Wanted {
     }
 }
 
-fn create(wanted: Wanted, id: [u8; 16], seed: u64) -> Command {
-    let Wanted { name, partitions, replication_factor, .. } = wanted;
+fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
+    let InternalTopicSpec { name, partitions, replication_factor, .. } = wanted;
     let min_insync = if replication_factor >= 3 { "2" } else { "1" };
     let mut overrides: Overrides = [
         ("cleanup.policy", "compact"),
@@ -301,8 +301,8 @@ mod tests {
     };
     use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion};
 
-    const WANTED: Wanted =
-        Wanted { name: OFFSETS_TOPIC, users: "groups", partitions: 5, replication_factor: 3 };
+    const WANTED: InternalTopicSpec =
+        InternalTopicSpec { name: OFFSETS_TOPIC, users: "groups", partitions: 5, replication_factor: 3 };
 
     fn run(image: &mut MetadataImage, command: Command) {
         let version = MetadataVersion(image.version().get() + 1);
@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn one_broker_is_enough_for_one_replica() {
-        let wanted = Wanted { partitions: 1, replication_factor: 1, ..WANTED };
+        let wanted = InternalTopicSpec { partitions: 1, replication_factor: 1, ..WANTED };
         let mut image = founded();
         broker(&mut image, 0);
         coordinator(&mut image);

@@ -39,7 +39,7 @@ pub struct MarkerQueues {
     /// The number of each transactional id's newest order.
     newest: HashMap<TransactionalId, u64>,
     next_order: u64,
-    markers: BTreeMap<Key, Place>,
+    markers: BTreeMap<Key, MarkerLocation>,
     queues: BTreeMap<BrokerId, Queue>,
     paused: BTreeSet<(Duration, Key)>,
     requests: HashMap<u64, Sent>,
@@ -55,7 +55,7 @@ struct Order {
 
 /// Where a marker is.
 #[derive(Debug)]
-struct Place {
+struct MarkerLocation {
     /// The leader that it was meant for last.
     leader: Option<BrokerId>,
     stage: Stage,
@@ -74,18 +74,18 @@ enum Stage {
 /// The markers for one broker.
 #[derive(Debug, Default)]
 struct Queue {
-    first: Lane,
-    repeated: Lane,
+    first: ReadyMarkers,
+    repeated: ReadyMarkers,
 }
 
 #[derive(Debug, Default)]
-struct Lane {
+struct ReadyMarkers {
     ready: BTreeSet<Key>,
     requests: usize,
 }
 
 impl Queue {
-    fn lane(&mut self, failures: u32) -> &mut Lane {
+    fn markers(&mut self, failures: u32) -> &mut ReadyMarkers {
         if failures == 0 { &mut self.first } else { &mut self.repeated }
     }
 }
@@ -144,7 +144,8 @@ impl MarkerQueues {
         let mut receipts = Vec::new();
         for at in partitions {
             let key = (number, at);
-            self.markers.insert(key.clone(), Place { leader: None, stage: Stage::Ready, failures: 0 });
+            self.markers
+                .insert(key.clone(), MarkerLocation { leader: None, stage: Stage::Ready, failures: 0 });
             receipts.extend(self.place(&key, image, now));
         }
         receipts
@@ -189,7 +190,7 @@ impl MarkerQueues {
         match leader {
             Some(leader) => {
                 place.stage = Stage::Ready;
-                self.queues.entry(leader).or_default().lane(place.failures).ready.insert(key.clone());
+                self.queues.entry(leader).or_default().markers(place.failures).ready.insert(key.clone());
             }
             None => self.pause(key, now),
         }
@@ -202,7 +203,7 @@ impl MarkerQueues {
         match place.stage {
             Stage::Ready => {
                 let queue = place.leader.and_then(|leader| self.queues.get_mut(&leader));
-                queue.into_iter().for_each(|queue| _ = queue.lane(place.failures).ready.remove(key));
+                queue.into_iter().for_each(|queue| _ = queue.markers(place.failures).ready.remove(key));
             }
             Stage::Paused(until) => _ = self.paused.remove(&(until, key.clone())),
             Stage::Sent(_) => {}
@@ -260,7 +261,7 @@ impl MarkerQueues {
             match place.leader {
                 Some(leader) => {
                     place.stage = Stage::Ready;
-                    self.queues.entry(leader).or_default().lane(place.failures).ready.insert(key);
+                    self.queues.entry(leader).or_default().markers(place.failures).ready.insert(key);
                 }
                 // The leader is still not known. The next metadata may name one.
                 None => self.pause(&key, now),
@@ -268,15 +269,15 @@ impl MarkerQueues {
         }
         let mut requests = Vec::new();
         for (leader, queue) in &mut self.queues {
-            let lanes = [(&mut queue.first, MAX_FIRST, false), (&mut queue.repeated, MAX_REPEATED, true)];
-            for (lane, most, is_repeated) in lanes {
-                while lane.requests < most && !lane.ready.is_empty() {
+            let kinds = [(&mut queue.first, MAX_FIRST, false), (&mut queue.repeated, MAX_REPEATED, true)];
+            for (markers, most, is_repeated) in kinds {
+                while markers.requests < most && !markers.ready.is_empty() {
                     let number = self.next_request;
                     self.next_request += 1;
-                    lane.requests += 1;
-                    let rest = lane.ready.iter().nth(MAX_PARTITIONS).cloned();
-                    let rest = rest.map(|first| lane.ready.split_off(&first)).unwrap_or_default();
-                    let keys: Vec<Key> = std::mem::replace(&mut lane.ready, rest).into_iter().collect();
+                    markers.requests += 1;
+                    let rest = markers.ready.iter().nth(MAX_PARTITIONS).cloned();
+                    let rest = rest.map(|first| markers.ready.split_off(&first)).unwrap_or_default();
+                    let keys: Vec<Key> = std::mem::replace(&mut markers.ready, rest).into_iter().collect();
                     for key in &keys {
                         if let Some(place) = self.markers.get_mut(key) {
                             place.stage = Stage::Sent(number);
@@ -289,7 +290,9 @@ impl MarkerQueues {
             }
         }
         self.queues.retain(|_, queue| {
-            [&queue.first, &queue.repeated].iter().any(|lane| lane.requests > 0 || !lane.ready.is_empty())
+            [&queue.first, &queue.repeated]
+                .iter()
+                .any(|markers| markers.requests > 0 || !markers.ready.is_empty())
         });
         requests
     }
@@ -306,8 +309,8 @@ impl MarkerQueues {
             return Vec::new();
         };
         if let Some(queue) = self.queues.get_mut(&leader) {
-            let lane = if is_repeated { &mut queue.repeated } else { &mut queue.first };
-            lane.requests -= 1;
+            let markers = if is_repeated { &mut queue.repeated } else { &mut queue.first };
+            markers.requests -= 1;
         }
         let results = match answer {
             Ok(results) if results.len() == keys.len() => results,

@@ -5,6 +5,6 @@ mod reconcile;
 mod validate;
 
 pub use crate::status::StatusReason;
-pub use plan::{Change, Decision, Known, Plan, decide};
+pub use plan::{Change, Decision, Plan, RecordedStatus, decide};
 pub use reconcile::reconcile;
-pub use validate::{Wanted, older_duplicate, topic_name, validate};
+pub use validate::{DesiredTopic, older_duplicate, topic_name, validate};

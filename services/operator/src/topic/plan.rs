@@ -1,6 +1,6 @@
 //! Decides what to change, from the requested and the existing topic. Pure functions.
 
-use super::validate::Wanted;
+use super::validate::DesiredTopic;
 use crate::status::StatusReason;
 use crate::thalweg::TopicView;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::fmt;
 
 /// What the resource's status contains about the topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct RecordedStatus {
     /// The topic's id.
     pub topic_id: Option<String>,
     /// The cluster's id.
@@ -114,8 +114,8 @@ pub struct Decision {
 /// If the topic was not created by this resource, the resource takes it over only if nothing changes except
 /// that partitions are added. The records were written by somebody who relies on the topic's configuration.
 pub fn decide(
-    wanted: &Wanted,
-    known: &Known,
+    wanted: &DesiredTopic,
+    known: &RecordedStatus,
     cluster_id: &str,
     brokers: usize,
     found: Option<&TopicView>,
@@ -131,7 +131,7 @@ pub fn decide(
     Decision { plan, changes }
 }
 
-fn differences(wanted: &Wanted, found: Option<&TopicView>) -> Vec<Change> {
+fn differences(wanted: &DesiredTopic, found: Option<&TopicView>) -> Vec<Change> {
     let Some(found) = found else {
         let create =
             Change::Create { partitions: wanted.partitions, replication_factor: wanted.replication_factor };
@@ -158,8 +158,8 @@ fn differences(wanted: &Wanted, found: Option<&TopicView>) -> Vec<Change> {
 }
 
 fn refusal(
-    wanted: &Wanted,
-    known: &Known,
+    wanted: &DesiredTopic,
+    known: &RecordedStatus,
     cluster_id: &str,
     brokers: usize,
     found: Option<&TopicView>,
@@ -232,8 +232,8 @@ mod tests {
     use super::*;
     use crate::crd::DeletionPolicy;
 
-    fn wanted() -> Wanted {
-        Wanted {
+    fn wanted() -> DesiredTopic {
+        DesiredTopic {
             name: "t".to_owned(),
             partitions: Some(6),
             replication_factor: Some(3),
@@ -247,11 +247,11 @@ mod tests {
         TopicView { id: "id".to_owned(), partitions: 6, replication_factor: 3, configs: wanted().configs }
     }
 
-    fn ours() -> Known {
-        Known { topic_id: Some("id".to_owned()), cluster_id: Some("c".to_owned()) }
+    fn ours() -> RecordedStatus {
+        RecordedStatus { topic_id: Some("id".to_owned()), cluster_id: Some("c".to_owned()) }
     }
 
-    fn plan(wanted: &Wanted, known: &Known, found: Option<&TopicView>) -> Plan {
+    fn plan(wanted: &DesiredTopic, known: &RecordedStatus, found: Option<&TopicView>) -> Plan {
         decide(wanted, known, "c", 3, found).plan
     }
 
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn missing_topics_are_created_and_matching_ones_left_alone() {
-        assert_eq!(plan(&wanted(), &Known::default(), None), Plan::Create);
+        assert_eq!(plan(&wanted(), &RecordedStatus::default(), None), Plan::Create);
         assert_eq!(plan(&wanted(), &ours(), Some(&found())), Plan::Nothing);
         // The topic was deleted by somebody else, so it is created again.
         assert_eq!(plan(&wanted(), &ours(), None), Plan::Create);
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn unspecified_settings_stay_as_they_are() {
-        let wanted = Wanted { partitions: None, replication_factor: None, ..wanted() };
+        let wanted = DesiredTopic { partitions: None, replication_factor: None, ..wanted() };
         let found = TopicView { partitions: 17, replication_factor: 1, ..found() };
         assert_eq!(plan(&wanted, &ours(), Some(&found)), Plan::Nothing);
     }
@@ -303,7 +303,10 @@ mod tests {
         assert_eq!(reason(plan(&wanted(), &ours(), Some(&more))), "PartitionsShrink");
         let factor = TopicView { replication_factor: 2, ..found() };
         assert_eq!(reason(plan(&wanted(), &ours(), Some(&factor))), "ReplicationFactorChanged");
-        assert_eq!(reason(decide(&wanted(), &Known::default(), "c", 2, None).plan), "FactorAboveBrokers");
+        assert_eq!(
+            reason(decide(&wanted(), &RecordedStatus::default(), "c", 2, None).plan),
+            "FactorAboveBrokers"
+        );
         assert_eq!(reason(decide(&wanted(), &ours(), "other", 3, Some(&found())).plan), "OtherCluster");
         // If one change is not possible, none is made.
         let mixed = TopicView { partitions: 7, configs: BTreeMap::new(), ..found() };
@@ -313,7 +316,7 @@ mod tests {
 
     #[test]
     fn an_existing_topic_is_taken_over_only_unchanged_or_with_more_partitions() {
-        let stranger = Known::default();
+        let stranger = RecordedStatus::default();
         assert_eq!(plan(&wanted(), &stranger, Some(&found())), Plan::Nothing);
         let smaller = TopicView { partitions: 1, ..found() };
         assert!(matches!(plan(&wanted(), &stranger, Some(&smaller)), Plan::Alter { grow: Some(6), .. }));
@@ -326,8 +329,8 @@ mod tests {
 
     #[test]
     fn a_dry_run_reports_changes_and_makes_none() {
-        let wanted = Wanted { dry_run: true, ..wanted() };
-        let decision = decide(&wanted, &Known::default(), "c", 3, None);
+        let wanted = DesiredTopic { dry_run: true, ..wanted() };
+        let decision = decide(&wanted, &RecordedStatus::default(), "c", 3, None);
         assert_eq!((decision.plan, decision.changes.len()), (Plan::DryRun, 2));
         assert_eq!(plan(&wanted, &ours(), Some(&found())), Plan::Nothing);
     }

@@ -1,7 +1,7 @@
 //! Reconciles Topic resources: reads the state, calls [`decide`], and applies the plan.
 
-use super::plan::{Decision, Known, Plan, decide};
-use super::validate::{Wanted, older_duplicate, other_owner, topic_name, validate};
+use super::plan::{Decision, Plan, RecordedStatus, decide};
+use super::validate::{DesiredTopic, older_duplicate, other_owner, topic_name, validate};
 use crate::context::{Context, FIELD_MANAGER, ReconcileError, Reconciled, now};
 use crate::crd::{
     ConditionStatus, DeletionPolicy, FINALIZER, NewCondition, Topic, TopicSpec, TopicStatus, keep_message,
@@ -98,7 +98,7 @@ async fn reconcile_one<C: Connect>(
 async fn sync_topic<C: Connect>(
     topic: &Topic,
     context: &Context<C>,
-    wanted: &Wanted,
+    wanted: &DesiredTopic,
     bootstrap: &[String],
     status: &mut TopicStatus,
 ) -> Result<StatusUpdate, CallError> {
@@ -113,7 +113,7 @@ async fn sync_topic<C: Connect>(
         );
         return Ok(StatusUpdate::refused(StatusReason::new("NameTaken", why)));
     }
-    let known = Known { topic_id: status.topic_id.clone(), cluster_id: status.cluster_id.clone() };
+    let known = RecordedStatus { topic_id: status.topic_id.clone(), cluster_id: status.cluster_id.clone() };
     let found = link.topic(&wanted.name).await?;
     let Decision { plan, changes } = decide(wanted, &known, &cluster.id, alive(&cluster), found.as_ref());
     let pending = changes.iter().take(MAX_PENDING).map(ToString::to_string).collect();
@@ -177,7 +177,7 @@ fn alive(cluster: &ClusterView) -> usize {
     cluster.brokers.iter().filter(|broker| !broker.fenced).count()
 }
 
-async fn apply<T: ClusterApi>(link: &T, wanted: &Wanted, plan: &Plan) -> Result<(), CallError> {
+async fn apply<T: ClusterApi>(link: &T, wanted: &DesiredTopic, plan: &Plan) -> Result<(), CallError> {
     match plan {
         Plan::Create => {
             let mut topic = NewTopic::new(wanted.name.clone());

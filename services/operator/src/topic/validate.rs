@@ -16,7 +16,7 @@ const INTERNAL: &str = "__";
 
 /// The requested topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredTopic {
     /// The topic's name.
     pub name: String,
     /// The number of partitions, if given.
@@ -38,7 +38,7 @@ pub fn topic_name(topic: &Topic) -> String {
 
 /// Validates a resource. The API server has already checked most of this, unless its schema is older or was
 /// changed.
-pub fn validate(topic: &Topic) -> Result<Wanted, StatusReason> {
+pub fn validate(topic: &Topic) -> Result<DesiredTopic, StatusReason> {
     let spec = &topic.spec;
     let name = topic_name(topic);
     TopicName::new(&name).map_err(|error| {
@@ -60,7 +60,7 @@ pub fn validate(topic: &Topic) -> Result<Wanted, StatusReason> {
     };
     within("partitions", "InvalidPartitions", spec.partitions, MAX_PARTITIONS)?;
     within("replicationFactor", "InvalidReplicationFactor", spec.replication_factor, MAX_FACTOR)?;
-    Ok(Wanted {
+    Ok(DesiredTopic {
         name,
         partitions: spec.partitions,
         replication_factor: spec.replication_factor,

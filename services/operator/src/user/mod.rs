@@ -7,4 +7,4 @@ mod validate;
 
 pub use plan::{Plan, decide};
 pub use reconcile::reconcile;
-pub use validate::{Wanted, validate};
+pub use validate::{DesiredUser, validate};

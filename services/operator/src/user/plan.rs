@@ -1,6 +1,6 @@
 //! Decides what to change, from the requested user, what the operator has given it, and what the cluster knows. Pure functions.
 
-use super::validate::{Wanted, rules};
+use super::validate::{DesiredUser, rules};
 use crate::crd::{Given, Permission};
 use crate::status::StatusReason;
 use crate::thalweg::UserView;
@@ -43,7 +43,12 @@ impl Plan {
 ///
 /// A user that somebody else has made is never taken over: a token for it would give away its rights. What others add to the
 /// user of this resource later stays.
-pub fn decide(wanted: &Wanted, given: &Given, is_ours: bool, found: &UserView) -> Result<Plan, StatusReason> {
+pub fn decide(
+    wanted: &DesiredUser,
+    given: &Given,
+    is_ours: bool,
+    found: &UserView,
+) -> Result<Plan, StatusReason> {
     let who = &wanted.principal;
     if found.is_super_user {
         let why =
@@ -60,7 +65,7 @@ pub fn decide(wanted: &Wanted, given: &Given, is_ours: bool, found: &UserView) -
 }
 
 /// The changes between what the cluster knows and the requested user.
-pub(super) fn changes(wanted: &Wanted, given: &Given, found: &UserView) -> Result<Plan, StatusReason> {
+pub(super) fn changes(wanted: &DesiredUser, given: &Given, found: &UserView) -> Result<Plan, StatusReason> {
     let who = &wanted.principal;
     let given_rules = rules(who, &given.permissions).unwrap_or_default();
     let given_roles: BTreeSet<Principal> =
@@ -142,8 +147,8 @@ mod tests {
         pattern.rule(&"user:a".parse().unwrap(), operation.parse().unwrap(), false)
     }
 
-    fn wanted(resources: &[&str]) -> Wanted {
-        Wanted {
+    fn wanted(resources: &[&str]) -> DesiredUser {
+        DesiredUser {
             principal: "user:a".parse().unwrap(),
             secret: "a-token".to_owned(),
             rules: resources.iter().map(|resource| rule("read", resource)).collect(),
@@ -198,7 +203,7 @@ mod tests {
     #[test]
     fn roles_and_quotas_follow_the_resource() {
         let ops = Principal::role("ops").unwrap();
-        let full = Wanted { roles: [ops.clone()].into(), quota: Some(quota(5)), ..wanted(&[]) };
+        let full = DesiredUser { roles: [ops.clone()].into(), quota: Some(quota(5)), ..wanted(&[]) };
         let plan = decide(&full, &Given::default(), false, &UserView::default()).unwrap();
         assert_eq!((&plan.add_roles, &plan.quota), (&vec![ops.clone()], &Some(quota(5))));
         let there = UserView { roles: [ops.clone()].into(), quota: Some(quota(5)), ..UserView::default() };
@@ -208,7 +213,7 @@ mod tests {
         // Without this resource's doing, the user has a quota and a role.
         let stays = decide(&wanted(&[]), &Given::default(), true, &there).unwrap();
         assert!(stays.is_empty(), "{stays:?}");
-        let other = Wanted { quota: Some(quota(6)), ..wanted(&[]) };
+        let other = DesiredUser { quota: Some(quota(6)), ..wanted(&[]) };
         assert_eq!(reason(decide(&other, &Given::default(), true, &there)), "QuotaExists");
     }
 }

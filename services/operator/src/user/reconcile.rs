@@ -2,7 +2,7 @@
 
 use super::plan::{Plan, changes, decide};
 use super::secret::TokenSecret;
-use super::validate::{Wanted, other_owner, validate};
+use super::validate::{DesiredUser, other_owner, validate};
 use crate::context::{Context, FIELD_MANAGER, ReconcileError, Reconciled, now};
 use crate::crd::{
     ConditionStatus, NewCondition, USER_FINALIZER, User, UserStatus, keep_message, set_condition,
@@ -129,7 +129,7 @@ async fn sync_with_cluster<C: Connect>(
     context: &Context<C>,
     api: &Api<User>,
     bootstrap: &[String],
-    wanted: &Wanted,
+    wanted: &DesiredUser,
     secret: &TokenSecret,
     status: &mut UserStatus,
 ) -> Result<(), Stop> {
@@ -240,7 +240,7 @@ async fn delete<C: Connect>(
         for id in own_tokens(user, &found) {
             link.delete_token(&id).await?;
         }
-        let plan = changes(&Wanted::nothing(&principal), &status.given, &found)?;
+        let plan = changes(&DesiredUser::nothing(&principal), &status.given, &found)?;
         apply(&link, &principal, &plan).await?;
         tracing::info!(%principal, "deleted with its resource");
         Ok(())

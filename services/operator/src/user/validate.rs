@@ -12,7 +12,7 @@ const MAX_RULES: usize = 500;
 
 /// The requested user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredUser {
     /// The user.
     pub principal: Principal,
     /// The name of the Secret for the token.
@@ -25,10 +25,10 @@ pub struct Wanted {
     pub quota: Option<Quota>,
 }
 
-impl Wanted {
+impl DesiredUser {
     /// A user without any rights.
-    pub(super) fn nothing(principal: &Principal) -> Wanted {
-        Wanted {
+    pub(super) fn nothing(principal: &Principal) -> DesiredUser {
+        DesiredUser {
             principal: principal.clone(),
             secret: String::new(),
             rules: BTreeSet::new(),
@@ -44,7 +44,7 @@ fn user_name(user: &User) -> String {
 }
 
 /// Validates a resource. The API server has already checked most of this, unless its schema is older or was changed.
-pub fn validate(user: &User) -> Result<Wanted, StatusReason> {
+pub fn validate(user: &User) -> Result<DesiredUser, StatusReason> {
     let spec = &user.spec;
     let name = user_name(user);
     let principal = Principal::user(&name).ok().filter(Principal::is_user).ok_or_else(|| {
@@ -70,7 +70,7 @@ pub fn validate(user: &User) -> Result<Wanted, StatusReason> {
     let quota = spec.quota.as_ref().map(|wanted| quota(&principal, wanted)).transpose()?;
     let quota = quota.filter(|quota| !quota.is_unlimited());
     let secret = spec.secret_name.clone().unwrap_or_else(|| format!("{}-token", user.name_any()));
-    Ok(Wanted { principal, secret, rules, roles, quota })
+    Ok(DesiredUser { principal, secret, rules, roles, quota })
 }
 
 /// The access rules of permissions: one for each operation and resource.

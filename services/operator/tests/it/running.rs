@@ -12,12 +12,12 @@ use thalweg_operator::{Kubernetes, LeaseConfig, Operator, OperatorConfig, Scope}
 use thalweg_runtime::Shutdown;
 use thalweg_runtime::observe::{Registry, Value as Sample};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 async fn until(what: &str, mut so: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !so() {
-        assert!(begun.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(begun.elapsed() < TIME_LIMIT, "{what}: not within {TIME_LIMIT:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -43,17 +43,17 @@ pub struct InputRecord {
     line: Vec<u8>,
     exported: Option<Exported>,
     /// `None` if the record comes from the arguments alone.
-    place: Option<Place>,
+    place: Option<LineLocation>,
 }
 
 /// The place of a line in the input, for errors.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct LineLocation {
     file: Arc<str>,
     line: u64,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LineLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {} of {}", self.line, self.file)
     }
@@ -153,7 +153,7 @@ impl<'a> Input<'a> {
 
 impl InputRecord {
     /// Where the record was read.
-    pub fn place(&self) -> Option<&Place> {
+    pub fn place(&self) -> Option<&LineLocation> {
         self.place.as_ref()
     }
 
@@ -172,14 +172,14 @@ struct LineParser {
     format: Option<InputFormat>,
     max_request_size: usize,
     /// The current line.
-    place: Place,
+    place: LineLocation,
 }
 
 impl LineParser {
     fn new(args: &ProduceArgs, file: String) -> LineParser {
         // A key separator implies plain lines.
         let lines = args.key_separator.is_some().then_some(InputFormat::Lines);
-        let place = Place { file: file.into(), line: 0 };
+        let place = LineLocation { file: file.into(), line: 0 };
         LineParser { format: args.input.or(lines), max_request_size: args.max_request_size, place }
     }
 

@@ -1,6 +1,6 @@
 //! The outcomes of the records that `produce` sends.
 
-use super::input::Place;
+use super::input::LineLocation;
 use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -26,12 +26,12 @@ pub struct Failure {
     /// The reason.
     pub error: DeliveryError,
     /// The record's place in the input, if this record alone was refused: it is too large.
-    pub place: Option<Place>,
+    pub place: Option<LineLocation>,
 }
 
 impl Results {
     /// Counts one record, which was read at `place`.
-    pub fn record(&self, outcome: Result<RecordMetadata, DeliveryError>, place: Option<Place>) {
+    pub fn record(&self, outcome: Result<RecordMetadata, DeliveryError>, place: Option<LineLocation>) {
         match outcome {
             Ok(_) => {
                 self.delivered.fetch_add(1, Ordering::Relaxed);
@@ -72,11 +72,11 @@ pub struct Printer {
 
 /// A line to print. Dropping it returns its ticket.
 struct Line {
-    what: What,
+    content: LineContent,
     _ticket: OwnedSemaphorePermit,
 }
 
-enum What {
+enum LineContent {
     Record { partition: i32, offset: i64 },
     Committed { records: u64 },
 }
@@ -91,17 +91,17 @@ impl Ticket {
     /// Prints the position of a record.
     pub fn print(self, metadata: &RecordMetadata) {
         let (partition, offset) = (metadata.partition.get(), metadata.offset.get());
-        self.send(What::Record { partition, offset });
+        self.send(LineContent::Record { partition, offset });
     }
 
     /// Prints that a transaction with this number of records is committed.
     pub fn print_committed(self, records: u64) {
-        self.send(What::Committed { records });
+        self.send(LineContent::Committed { records });
     }
 
-    fn send(self, what: What) {
+    fn send(self, content: LineContent) {
         // The printer ends early only if standard output fails, and reports that error itself.
-        let _gone = self.sender.send(Line { what, _ticket: self.permit });
+        let _gone = self.sender.send(Line { content, _ticket: self.permit });
     }
 }
 
@@ -139,11 +139,11 @@ fn print_all(mut lines: mpsc::UnboundedReceiver<Line>) -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
     while let Some(mut next) = lines.blocking_recv() {
         loop {
-            match next.what {
-                What::Record { partition, offset } => {
+            match next.content {
+                LineContent::Record { partition, offset } => {
                     writeln!(out, "{{\"partition\":{partition},\"offset\":{offset}}}")?;
                 }
-                What::Committed { records } => {
+                LineContent::Committed { records } => {
                     writeln!(out, "{{\"transaction\":\"committed\",\"records\":{records}}}")?;
                 }
             }

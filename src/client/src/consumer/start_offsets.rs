@@ -52,11 +52,11 @@ struct Source {
     reset: OffsetReset,
     isolation: Isolation,
     /// The searches whose result is still wanted, by partition.
-    wanted: Mutex<BTreeMap<TopicPartition, Wanted>>,
+    wanted: Mutex<BTreeMap<TopicPartition, RunningSearch>>,
 }
 
 /// A running search.
-struct Wanted {
+struct RunningSearch {
     number: u64,
     topic: TopicId,
     /// The error of the last attempt.
@@ -92,7 +92,7 @@ impl StartOffsets {
         self.last += 1;
         let number = self.last;
         let wanted = partitions.iter().map(|(at, topic, otherwise)| {
-            let wanted = Wanted { number, topic: *topic, failure: None, otherwise: *otherwise };
+            let wanted = RunningSearch { number, topic: *topic, failure: None, otherwise: *otherwise };
             (at.clone(), wanted)
         });
         self.source.lock().extend(wanted);
@@ -140,7 +140,7 @@ impl StartOffsets {
 }
 
 impl Source {
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, Wanted>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, RunningSearch>> {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

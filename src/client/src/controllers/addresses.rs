@@ -11,12 +11,12 @@ use thalweg_core::metadata::MetadataImage;
 pub struct Addresses {
     // Addresses from the configuration. They are kept even if the metadata does not name them.
     configured: Vec<Arc<str>>,
-    known: ArcSwap<Known>,
+    known: ArcSwap<KnownAddresses>,
     favourite: ArcSwap<Arc<str>>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownAddresses {
     all: Vec<Arc<str>>,
     by_id: BTreeMap<NodeId, Arc<str>>,
 }
@@ -26,7 +26,7 @@ impl Addresses {
     pub fn new(configured: &[String]) -> Addresses {
         let configured = distinct(configured.iter().map(|address| address.as_str().into()));
         let first = configured.first().cloned().unwrap_or_else(|| "".into());
-        let known = Known { all: configured.clone(), by_id: BTreeMap::new() };
+        let known = KnownAddresses { all: configured.clone(), by_id: BTreeMap::new() };
         Addresses { configured, known: ArcSwap::from_pointee(known), favourite: ArcSwap::from_pointee(first) }
     }
 
@@ -38,7 +38,7 @@ impl Addresses {
             return false;
         }
         let all = distinct(self.configured.iter().chain(by_id.values()).cloned());
-        self.known.store(Arc::new(Known { all, by_id }));
+        self.known.store(Arc::new(KnownAddresses { all, by_id }));
         true
     }
 

@@ -48,7 +48,7 @@ impl ClockDifference {
 
 /// What the answers to heartbeats have told.
 #[derive(Debug, Clone, Copy, Default)]
-struct Heard {
+struct ClockReadings {
     answered: bool,
     difference: Option<ClockDifference>,
 }
@@ -59,7 +59,7 @@ pub struct ClusterClock {
     started: Instant,
     /// The steady time at the start, in milliseconds.
     steady_start: AtomicI64,
-    heard: watch::Sender<Heard>,
+    heard: watch::Sender<ClockReadings>,
 }
 
 impl fmt::Debug for ClusterClock {

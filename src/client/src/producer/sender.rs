@@ -9,7 +9,7 @@ use super::inbox::{Inbox, LaneOwner};
 use super::lane::{Lane, Reroute};
 use super::queue::Drained;
 use super::shared::Shared;
-use super::stream_commit::{Ahead, SentCommit};
+use super::stream_commit::{EarlyBatches, SentCommit};
 use crate::ClientError;
 use crate::error::describe;
 use crate::metadata::Leader;
@@ -195,7 +195,7 @@ impl Sender {
     }
 
     /// Set while held batches may be sent behind the unanswered commit.
-    fn ahead(&self) -> Option<Ahead> {
+    fn ahead(&self) -> Option<EarlyBatches> {
         self.commit.as_ref()?.ahead
     }
 
@@ -389,7 +389,7 @@ impl Sender {
 fn next_batch(
     lane: &mut Lane,
     shared: &Shared,
-    ahead: Option<Ahead>,
+    ahead: Option<EarlyBatches>,
     now: Instant,
 ) -> Drained<(Bytes, Option<TraceContext>)> {
     loop {

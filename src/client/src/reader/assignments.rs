@@ -39,7 +39,7 @@ enum Stage {
 
 /// What a search found out about a partition's topic and position.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Place {
+pub(super) struct FoundPosition {
     /// The topic of the assignment's offsets. `None` if unknown.
     pub(super) previous_topic: Option<TopicId>,
     /// The topic that has the name at present.
@@ -48,7 +48,7 @@ pub(super) struct Place {
     pub(super) reset: Option<Offset>,
 }
 
-impl Place {
+impl FoundPosition {
     /// Whether the topic was deleted and created again since the last search.
     pub(super) fn is_recreated(&self) -> bool {
         self.previous_topic.is_some() && self.previous_topic != self.topic
@@ -228,7 +228,12 @@ impl Assignments {
 
     /// Starts to read from the leader that was found. Returns the offset and the tag for the request. `None`
     /// if the search is out of date.
-    pub(super) fn attach(&mut self, key: &Key, endpoint: &Arc<str>, place: &Place) -> Option<(Offset, u64)> {
+    pub(super) fn attach(
+        &mut self,
+        key: &Key,
+        endpoint: &Arc<str>,
+        place: &FoundPosition,
+    ) -> Option<(Offset, u64)> {
         let assignment = self.partitions.get_mut(key)?;
         let Stage::Searching(mode) = assignment.stage else { return None };
         // If the caller has changed the position during the search, the caller's position counts.

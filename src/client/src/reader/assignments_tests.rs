@@ -37,7 +37,7 @@ fn data(tag: u64, next: i64, bytes: Vec<u8>) -> proto::PartitionData {
 fn reading(offset: i64) -> (Assignments, u64) {
     let mut assignments = Assignments::default();
     assignments.assign(key(), Offset(offset));
-    let (at, tag) = assignments.attach(&key(), &endpoint(), &Place::default()).unwrap();
+    let (at, tag) = assignments.attach(&key(), &endpoint(), &FoundPosition::default()).unwrap();
     assert_eq!(at, Offset(offset));
     (assignments, tag)
 }
@@ -84,10 +84,13 @@ fn data_from_before_a_seek_a_pause_or_another_leader_is_dropped() {
     assert_eq!(assignments.detach(&key()), Some(endpoint()));
     assert!(matches!(assignments.accept(&stale(), true), Accepted::Nothing));
     assignments.assign(key(), Offset(50));
-    let (_, new) = assignments.attach(&key(), &endpoint(), &Place::default()).unwrap();
+    let (_, new) = assignments.attach(&key(), &endpoint(), &FoundPosition::default()).unwrap();
     assert!(matches!(assignments.accept(&stale(), true), Accepted::Nothing));
     assert_eq!(assignments.position(&key()), Some(Offset(50)));
-    assert!(assignments.attach(&key(), &endpoint(), &Place::default()).is_none(), "it is read already");
+    assert!(
+        assignments.attach(&key(), &endpoint(), &FoundPosition::default()).is_none(),
+        "it is read already"
+    );
     assignments.lost(&endpoint(), "reset");
     let late = data(new, 51, batch(50, &[b"b"], Compression::None));
     assert!(matches!(assignments.accept(&late, true), Accepted::Nothing));
@@ -107,8 +110,8 @@ fn the_leader_of_a_paused_partition_is_not_searched() {
     assert_eq!(assignments.position(&key()), Some(Offset(7)));
 }
 
-fn to(offset: i64) -> Place {
-    Place { reset: Some(Offset(offset)), ..Place::default() }
+fn to(offset: i64) -> FoundPosition {
+    FoundPosition { reset: Some(Offset(offset)), ..FoundPosition::default() }
 }
 
 #[test]
@@ -125,13 +128,14 @@ fn a_reset_moves_the_position_unless_a_seek_came_first() {
 fn offsets_of_a_deleted_topic_do_not_apply_to_a_new_one() {
     let (old, new) = (Some(TopicId([1; 16])), Some(TopicId([2; 16])));
     let mut assignments = Assignments::default();
-    let attach = |assignments: &mut Assignments, place: &Place| {
+    let attach = |assignments: &mut Assignments, place: &FoundPosition| {
         let at = assignments.attach(&key(), &endpoint(), place).unwrap().0.get();
         assignments.search(&key(), SearchMode::Refresh);
         at
     };
     assignments.assign(key(), Offset(7));
-    let found = |was, topic| Place { previous_topic: was, topic, reset: (was != topic).then_some(Offset(0)) };
+    let found =
+        |was, topic| FoundPosition { previous_topic: was, topic, reset: (was != topic).then_some(Offset(0)) };
     assert_eq!(attach(&mut assignments, &found(None, old)), 7);
     assert_eq!(attach(&mut assignments, &found(old, old)), 7);
     assert_eq!(attach(&mut assignments, &found(old, new)), 0);
@@ -183,7 +187,7 @@ fn a_failure_is_reported_until_the_stream_is_open_or_data_arrives() {
     assignments.lost(&endpoint(), "reset");
     let why = Some("broker at b:1: reset".to_owned());
     assert_eq!(told(&assignments, true), why);
-    let (_, tag) = assignments.attach(&key(), &endpoint(), &Place::default()).unwrap();
+    let (_, tag) = assignments.attach(&key(), &endpoint(), &FoundPosition::default()).unwrap();
     assert_eq!((told(&assignments, false), told(&assignments, true)), (why, None));
     let _ = assignments.accept(&data(tag, 4, Vec::new()), true);
     assert_eq!(told(&assignments, false), None);

@@ -1,6 +1,6 @@
 //! Finds the leaders of partitions, and detects topics that were deleted and created again.
 
-use super::assignments::{Key, Place, SearchMode};
+use super::assignments::{FoundPosition, Key, SearchMode};
 use super::changes::TopicChange;
 use super::link::Link;
 use super::{PartitionReader, Reset};
@@ -23,11 +23,11 @@ pub(super) type Search = Pin<Box<dyn Future<Output = Vec<(Key, Result<Found, Cli
 /// The result of the search for one partition.
 pub(super) struct Found {
     leader: Leader,
-    place: Place,
+    place: FoundPosition,
 }
 
 /// What to search for one partition.
-struct Wanted {
+struct SearchTarget {
     mode: SearchMode,
     /// The topic that the partition was read from before.
     topic: Option<TopicId>,
@@ -47,11 +47,11 @@ impl PartitionReader {
             }
             let (client, isolation, follows) =
                 (self.client.clone(), self.config.isolation, !self.group_managed);
-            let wanted: Vec<(Key, Wanted)> = wanted
+            let wanted: Vec<(Key, SearchTarget)> = wanted
                 .into_iter()
                 .map(|(key, mode)| {
                     let topic = self.assignments.topic(&key);
-                    (key, Wanted { mode, topic, follows, isolation })
+                    (key, SearchTarget { mode, topic, follows, isolation })
                 })
                 .collect();
             self.search = Some(Box::pin(async move {
@@ -129,12 +129,13 @@ impl PartitionReader {
 }
 
 /// Finds a partition's leader, and a new position if the old one is not valid any more.
-async fn find(client: &Client, key: &Key, wanted: &Wanted, stale: bool) -> Result<Found, ClientError> {
+async fn find(client: &Client, key: &Key, wanted: &SearchTarget, stale: bool) -> Result<Found, ClientError> {
     let (topic, partition) = (key.0.as_str(), key.1);
     let metadata = if stale { client.refresh(topic).await? } else { client.metadata(topic).await? };
     // If the broker has sent no topic id, the topic's name decides.
     let now = metadata.known_id();
-    let mut place = Place { previous_topic: wanted.topic.filter(|_| now.is_some()), topic: now, reset: None };
+    let mut place =
+        FoundPosition { previous_topic: wanted.topic.filter(|_| now.is_some()), topic: now, reset: None };
     let start = match wanted.mode {
         _ if place.is_recreated() => Some(Start::Earliest),
         SearchMode::Reset(start) => Some(start),

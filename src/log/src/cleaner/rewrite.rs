@@ -1,7 +1,7 @@
 //! Writes the compacted segments: which records stay, and which segments are merged into one.
 
 use super::map::OffsetMap;
-use super::transactions::{Fate, Transactions};
+use super::transactions::{BatchAction, Transactions};
 use super::{CleanError, CleanStats, MAX_INFLATED_BYTES};
 use crate::config::MAX_SEGMENT_BYTES;
 use crate::error::StorageError;
@@ -200,15 +200,17 @@ fn copy(
         let is_needed =
             starts_epoch || (is_last_segment && batch.end() == size) || transactions.is_last(header);
         let kept = match transactions.decide(rules, header)? {
-            Fate::Keep => {
+            BatchAction::Keep => {
                 group.new.append(header, bytes)?;
                 header.record_count.unsigned_abs().into()
             }
-            Fate::Remove => {
+            BatchAction::Remove => {
                 remove(group, &batch, bytes, is_needed)?;
                 0
             }
-            Fate::Compact | Fate::Expire => keep(group, segment, &batch, bytes, rules, is_needed, scratch)?,
+            BatchAction::Compact | BatchAction::Expire => {
+                keep(group, segment, &batch, bytes, rules, is_needed, scratch)?
+            }
         };
         transactions.kept(header, kept);
         group.position = batch.end();

@@ -14,7 +14,7 @@ use thalweg_core::batch::BatchHeader;
 
 /// What happens to a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum BatchAction {
     /// The batch stays as it is.
     Keep,
     /// The records decide.
@@ -49,22 +49,22 @@ impl Transactions {
     }
 
     /// Decides about the next batch.
-    pub fn decide(&mut self, rules: &Rules<'_>, header: &BatchHeader) -> Result<Fate, ReadError> {
+    pub fn decide(&mut self, rules: &Rules<'_>, header: &BatchHeader) -> Result<BatchAction, ReadError> {
         if header.base_offset >= rules.end {
-            return Ok(Fate::Keep);
+            return Ok(BatchAction::Keep);
         }
         if !header.attributes.is_control() {
             let is_aborted = self.aborted.contains(rules.log, header)?;
-            return Ok(if is_aborted { Fate::Remove } else { Fate::Compact });
+            return Ok(if is_aborted { BatchAction::Remove } else { BatchAction::Compact });
         }
         let has_records = self.with_records.remove(&header.producer_id);
         Ok(match header.record_count {
             // Other software has emptied the marker.
-            0 => Fate::Remove,
-            _ if has_records => Fate::Keep,
-            _ if !header.attributes.has_delete_horizon() => Fate::Expire,
-            _ if rules.is_horizon_past(header) && !self.is_last(header) => Fate::Remove,
-            _ => Fate::Keep,
+            0 => BatchAction::Remove,
+            _ if has_records => BatchAction::Keep,
+            _ if !header.attributes.has_delete_horizon() => BatchAction::Expire,
+            _ if rules.is_horizon_past(header) && !self.is_last(header) => BatchAction::Remove,
+            _ => BatchAction::Keep,
         })
     }
 

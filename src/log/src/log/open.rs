@@ -1,7 +1,7 @@
 //! Opens a log after a clean shutdown, or recovers it after a crash.
 
 use super::producers::{self, Restored};
-use super::recover::{self, Known, Recovered};
+use super::recover::{self, Recovered, RecoveryInput};
 use super::segment_list::SegmentList;
 use super::undecided::Undecided;
 use super::{Appender, CutFile, Log, cut, foreign};
@@ -98,7 +98,7 @@ impl Log {
                 report.recovered = true;
                 let may_skip = config.cleanup_compact || open.cleaned.is_some();
                 let journaled = !open.journaled.is_empty();
-                let known = Known { recovery_point, stable, may_skip, journaled };
+                let known = RecoveryInput { recovery_point, stable, may_skip, journaled };
                 let unscanned = foreign::take_unscannable(&mut segments);
                 let found = recover::recover(location, config, segments, &known, &mut report)?;
                 let mut found = match recover::restore(location, config, &found, &open.journaled)? {

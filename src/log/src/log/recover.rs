@@ -66,7 +66,7 @@ struct Scan {
 }
 
 /// What is known about a log besides its segments.
-pub(super) struct Known {
+pub(super) struct RecoveryInput {
     /// Records below this offset are stable in their segments, and their epochs are in the epoch file.
     pub recovery_point: Offset,
     /// Records below this offset were stable. Never below the recovery point.
@@ -94,10 +94,10 @@ pub(super) fn recover(
     location: &Location,
     config: &LogConfig,
     mut segments: Vec<Arc<Segment>>,
-    known: &Known,
+    known: &RecoveryInput,
     report: &mut RecoveryReport,
 ) -> Result<Recovered, OpenError> {
-    let Known { recovery_point, stable, may_skip, journaled } = *known;
+    let RecoveryInput { recovery_point, stable, may_skip, journaled } = *known;
     // Also scan a segment that ends exactly at the recovery point. Its last sync may have been before it was
     // closed, and its indexes are synced only after that.
     let first = segments.partition_point(|segment| segment.base() < recovery_point).saturating_sub(1);

@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use thalweg_core::{LeaderEpoch, Offset};
 
 /// Where a log is cut.
-struct Place {
+struct CutPoint {
     /// How many segments stay.
     keep: usize,
     /// The new size of the last segment.
@@ -149,7 +149,7 @@ impl Log {
         result
     }
 
-    fn prepare_cut(&self, appender: &mut Appender, offset: Offset) -> Result<Place, ReadError> {
+    fn prepare_cut(&self, appender: &mut Appender, offset: Offset) -> Result<CutPoint, ReadError> {
         let segments = self.segments();
         let keep = segments.partition_point(|segment| segment.base() <= offset).max(1);
         let segment = &segments[keep - 1];
@@ -157,7 +157,7 @@ impl Log {
             // The file has no record of this log, so none of it can stay. The leader sends the records again.
             let end = segment.base();
             self.lower(end, end, || appender.epochs.truncate_from_end(end))?;
-            return Ok(Place { keep, position: 0, end });
+            return Ok(CutPoint { keep, position: 0, end });
         }
         let found = segment.locate(offset)?;
         let position = found.map_or(segment.size(), |batch| batch.position);
@@ -171,11 +171,11 @@ impl Log {
         };
         // The log start is lowered too if the batch that contains it is removed as a whole.
         self.lower(end, end, || appender.epochs.truncate_from_end(end))?;
-        Ok(Place { keep, position, end })
+        Ok(CutPoint { keep, position, end })
     }
 
-    fn cut(&self, appender: &mut Appender, place: Place) -> Result<Offset, ReadError> {
-        let Place { keep, position, end } = place;
+    fn cut(&self, appender: &mut Appender, place: CutPoint) -> Result<Offset, ReadError> {
+        let CutPoint { keep, position, end } = place;
         let segments = self.segments();
         let segment = &segments[keep - 1];
         self.set_segments(segments[..keep].to_vec());

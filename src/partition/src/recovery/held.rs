@@ -1,7 +1,7 @@
 //! What this broker reports to the controllers after their metadata was recovered: its replicas, and data
 //! that was set aside.
 
-use super::Known;
+use super::PreviousMetadata;
 use crate::replicas::{Lookup, ReplicaManager};
 use std::collections::BTreeMap;
 use thalweg_core::metadata::MetadataImage;
@@ -14,7 +14,7 @@ use thalweg_proto::internal::v1 as internal;
 pub fn held_replicas(
     image: &MetadataImage,
     replicas: &ReplicaManager,
-    lost: &Known,
+    lost: &PreviousMetadata,
     me: BrokerId,
 ) -> Vec<internal::HeldReplica> {
     if image.without_isr_count() == 0 {

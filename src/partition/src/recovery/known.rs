@@ -12,10 +12,10 @@ use thalweg_proto::internal::v1 as internal;
 
 /// The metadata that this broker had before it started. Empty if none was saved.
 #[derive(Debug, Clone, Default)]
-pub struct Known(Option<Arc<MetadataImage>>);
+pub struct PreviousMetadata(Option<Arc<MetadataImage>>);
 
 /// Reads the newest metadata that was saved in the data directories.
-pub fn load_saved_metadata(storage: &dyn Storage, dirs: &[PathBuf]) -> Known {
+pub fn load_saved_metadata(storage: &dyn Storage, dirs: &[PathBuf]) -> PreviousMetadata {
     let decode = |bytes: &Vec<u8>| match decode_image(bytes) {
         Ok(image) => Some(image),
         Err(error) => {
@@ -24,22 +24,22 @@ pub fn load_saved_metadata(storage: &dyn Storage, dirs: &[PathBuf]) -> Known {
         }
     };
     let saved = read_saved_metadata(storage, dirs);
-    Known(saved.iter().filter_map(decode).max_by_key(MetadataImage::version).map(Arc::new))
+    PreviousMetadata(saved.iter().filter_map(decode).max_by_key(MetadataImage::version).map(Arc::new))
 }
 
-impl Known {
+impl PreviousMetadata {
     /// The metadata, if there is any.
     pub fn image(&self) -> Option<&MetadataImage> {
         self.0.as_deref()
     }
 
     /// Returns this metadata if it belongs to another history than `now`; otherwise an empty value.
-    pub fn if_other_history(self, now: &MetadataImage) -> Known {
+    pub fn if_other_history(self, now: &MetadataImage) -> PreviousMetadata {
         let is_other = |known: &Arc<MetadataImage>| {
             known.cluster_id() != now.cluster_id()
                 || now.continues(known.position()) == Continuity::OtherHistory
         };
-        Known(self.0.filter(is_other))
+        PreviousMetadata(self.0.filter(is_other))
     }
 
     /// The leader epoch of a log's partition in this metadata.

@@ -14,6 +14,6 @@ mod open;
 mod save;
 
 pub use held::{held_replicas, set_aside_topics};
-pub use known::{Known, load_saved_metadata};
+pub use known::{PreviousMetadata, load_saved_metadata};
 pub use open::{first_metadata, open_logs};
 pub use save::save_metadata;

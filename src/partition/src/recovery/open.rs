@@ -1,6 +1,6 @@
 //! Opens a broker's logs when it starts, and reconciles them with the first metadata.
 
-use super::{Known, load_saved_metadata};
+use super::{PreviousMetadata, load_saved_metadata};
 use crate::replicas::ReplicaManager;
 use crate::topic_settings::log_config;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub fn open_logs(
     config: LogManagerConfig,
     image: &Arc<MetadataImage>,
     now: Timestamp,
-) -> Result<(Arc<LogManager>, Known), OpenError> {
+) -> Result<(Arc<LogManager>, PreviousMetadata), OpenError> {
     let known = load_saved_metadata(&*storage, &config.dirs);
     let config = LogManagerConfig { is_foreign: known.is_foreign(image, config.node_id), ..config };
     let logs = LogManager::open(storage, config, now, &|partition| {
@@ -34,7 +34,7 @@ pub fn first_metadata(
     replicas: &ReplicaManager,
     clock: &ClusterClock,
     image: &Arc<MetadataImage>,
-    known: &Known,
+    known: &PreviousMetadata,
 ) {
     replicas.remove_strays(image, known.image());
     replicas.reconcile(image, clock);

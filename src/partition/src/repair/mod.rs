@@ -14,10 +14,12 @@ mod cut_records;
 mod log_end;
 mod other_replicas;
 mod scan;
+mod scan_counts;
 mod segments;
 pub mod serve;
 
-pub use scan::{ScanCounts, scan};
+pub use scan::scan;
+pub use scan_counts::ScanCounts;
 
 use crate::engine::Engine;
 use crate::replicas::Partition;

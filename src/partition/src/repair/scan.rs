@@ -5,7 +5,7 @@ use crate::engine::Engine;
 use crate::replicas::Partition;
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_core::{Offset, PartitionId, TopicId};
 use thalweg_runtime::blocking;
@@ -19,25 +19,6 @@ const BETWEEN_ROUNDS: Duration = Duration::from_secs(600);
 const BETWEEN_PARTITIONS: Duration = Duration::from_millis(1);
 /// The pause before the next look for replicas if there are none.
 const UNTIL_ASSIGNED: Duration = Duration::from_secs(1);
-
-/// Counters of the scan.
-#[derive(Debug, Default)]
-pub struct ScanCounts {
-    bytes: AtomicU64,
-    rounds: AtomicU64,
-}
-
-impl ScanCounts {
-    /// Bytes of batches that were checked.
-    pub fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
-    }
-
-    /// How often all logs were checked.
-    pub fn rounds(&self) -> u64 {
-        self.rounds.load(Ordering::Relaxed)
-    }
-}
 
 /// Checks stored records as long as the broker runs, `rate` bytes per second. 0 turns the scan off.
 pub async fn scan(engine: Arc<Engine>, rate: u64) {

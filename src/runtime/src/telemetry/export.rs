@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::counts::{Counts, Reason, Signal};
-use super::logs::LogLayer;
+use super::log_export::LogLayer;
 use super::otlp_exporter::{Collector, OtlpExporter, Payload};
 use super::queue::Queue;
 use super::settings::{Batching, Logs, Metrics, Settings, Target, Traces};
-use super::{ServiceInfo, logs, metrics, spans, wire};
+use super::{ServiceInfo, log_export, metrics, spans, wire};
 use crate::observe::Registry;
 use crate::{Shutdown, SystemClock};
 
@@ -113,7 +113,7 @@ impl ExportBuilder {
 
     fn logs(&mut self, settings: &Logs, tasks: &mut JoinSet<()>) -> LogLayer {
         let exporter = self.exporter(Signal::Logs, &settings.target);
-        LogLayer(self.queue(Signal::Logs, settings.batching, exporter, logs::request, tasks))
+        LogLayer(self.queue(Signal::Logs, settings.batching, exporter, log_export::request, tasks))
     }
 
     /// Makes a queue, and starts the task that exports its items.

@@ -9,7 +9,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
-use super::logs::LogLayer;
+use super::log_export::LogLayer;
 use crate::supervisor::panic_message;
 
 /// The default log filter.

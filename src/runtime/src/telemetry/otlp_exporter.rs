@@ -18,7 +18,7 @@ use tonic::{Request, Status};
 use super::collector_tls::CollectorTls;
 use super::counts::{Counts, Reason, Signal};
 use super::outage_log::OutageLog;
-use super::retry::{Backoff, Retry};
+use super::retry::{OtlpBackoff, Retry};
 use super::settings::Target;
 use crate::Shutdown;
 
@@ -104,7 +104,7 @@ impl OtlpExporter {
             self.pause_until(not_before).await;
         }
         let until = Instant::now() + max_retry_time;
-        let mut backoff = Backoff::new();
+        let mut backoff = OtlpBackoff::new();
         loop {
             if self.is_delayed() {
                 // The process is ending before the collector's delay is over.

@@ -53,13 +53,13 @@ impl Retry {
 /// The backoff between the attempts of one request. They have jitter, so that many processes do not retry at
 /// the same time.
 #[derive(Debug)]
-pub(super) struct Backoff {
+pub(super) struct OtlpBackoff {
     next: Duration,
 }
 
-impl Backoff {
-    pub(super) fn new() -> Backoff {
-        Backoff { next: FIRST_PAUSE }
+impl OtlpBackoff {
+    pub(super) fn new() -> OtlpBackoff {
+        OtlpBackoff { next: FIRST_PAUSE }
     }
 
     /// The pause after a failure. `None` means no retry. `random` is between 0 and 1.
@@ -95,7 +95,7 @@ mod tests {
             assert_eq!(Retry::of(&throttled(code, Some(SECOND * 86_400))), Retry::After(LONGEST_DELAY));
         }
         assert_eq!(Retry::of(&throttled(Code::InvalidArgument, Some(SECOND))), Retry::Never);
-        let mut backoff = Backoff::new();
+        let mut backoff = OtlpBackoff::new();
         for random in [0.0, 0.5, 1.0] {
             let pause = backoff.after(Retry::After(10 * SECOND), random).unwrap();
             assert!(pause >= 10 * SECOND && pause <= 14 * SECOND, "{pause:?}");
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn pauses_double_and_have_jitter() {
-        let (mut short, mut long) = (Backoff::new(), Backoff::new());
+        let (mut short, mut long) = (OtlpBackoff::new(), OtlpBackoff::new());
         for doubled in [1, 2, 4, 8, 16, 30, 30] {
             let [short, long] = [(&mut short, 0.0), (&mut long, 1.0)]
                 .map(|(backoff, random)| backoff.after(Retry::Soon, random));

@@ -15,7 +15,7 @@ use thalweg_proto::ApiError;
 use tokio::time::{Instant, sleep};
 
 /// How long a call is repeated.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIME_LIMIT: Duration = Duration::from_secs(12);
 /// Time between two attempts.
 const RETRY: Duration = Duration::from_millis(150);
 /// Maximum delay of a copy.
@@ -236,7 +236,7 @@ impl Producer {
         what: &str,
         call: impl AsyncFn(&Api) -> Result<T, ApiError>,
     ) -> Result<T, ErrorCode> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIME_LIMIT;
         loop {
             let error = match call(&self.api).await {
                 Ok(answer) => return Ok(answer),

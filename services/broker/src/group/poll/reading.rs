@@ -1,6 +1,6 @@
 //! How a poll waits for data and reads it.
 
-use super::{Polling, ReadResult, Wanted, partition_error};
+use super::{PollLimits, Polling, ReadResult, partition_error};
 use crate::byte_budget::Charge;
 use crate::coordinator::Caller;
 use crate::coordinator::call::COORDINATOR_WAIT;
@@ -31,7 +31,7 @@ const HEARTBEAT_PAUSE: Duration = Duration::from_millis(500);
 
 impl Polling<'_> {
     /// Reads until there is data or a change of the assignment, or the time is over.
-    pub(super) async fn read(&mut self, wanted: &Wanted) -> Result<ReadResult, ApiError> {
+    pub(super) async fn read(&mut self, wanted: &PollLimits) -> Result<ReadResult, ApiError> {
         let (partitions, unresolved) = (Vec::new(), Vec::new());
         let mut found = ReadResult { partitions, unresolved, charge: self.node.answers.charge(0) };
         // First read what is there. A busy member needs no held heartbeat.
@@ -76,7 +76,7 @@ impl Polling<'_> {
     }
 
     /// Finds the start offsets of new partitions. If that fails for a partition, the next poll tries again.
-    async fn resolve(&mut self, wanted: &Wanted, found: &mut ReadResult) -> Result<(), ApiError> {
+    async fn resolve(&mut self, wanted: &PollLimits, found: &mut ReadResult) -> Result<(), ApiError> {
         found.unresolved.clear();
         let image = self.node.engine.metadata.snapshot();
         let open =
@@ -120,7 +120,7 @@ impl Polling<'_> {
     }
 
     /// The request for the readable partitions. The first partition changes with each poll.
-    fn fetch_request(&self, wanted: &Wanted, at_once: bool) -> Option<v1::FetchRequest> {
+    fn fetch_request(&self, wanted: &PollLimits, at_once: bool) -> Option<v1::FetchRequest> {
         // A poll is never refused, because it keeps the member in its group.
         if self.caller.access.is_over_read_quota() {
             return None;
@@ -168,7 +168,7 @@ impl Polling<'_> {
     }
 
     /// Waits for data, and sends heartbeats meanwhile.
-    async fn wait(&self, request: Option<v1::FetchRequest>, wanted: &Wanted) -> Result<Waited, ApiError> {
+    async fn wait(&self, request: Option<v1::FetchRequest>, wanted: &PollLimits) -> Result<Waited, ApiError> {
         let fetching = async {
             match request {
                 Some(request) => fetch(self.node, self.caller, request).await,
@@ -220,7 +220,7 @@ impl Polling<'_> {
     async fn add_fetched(
         &mut self,
         fetched: (v1::FetchResponse, Charge),
-        wanted: &Wanted,
+        wanted: &PollLimits,
         found: &mut ReadResult,
     ) -> Result<bool, ApiError> {
         let (response, charge) = fetched;
@@ -264,7 +264,7 @@ impl Polling<'_> {
             let Some(Data::RecordBatches(batches)) = data.data.take() else { continue };
             let size = batches.len();
             if Format::is_plain(self.cursor.format) {
-                let terms = decode::Wanted {
+                let terms = decode::RecordSelection {
                     from: Offset(state.next),
                     until: None,
                     max_bytes: bytes,

@@ -1,4 +1,4 @@
-//! [`Guesses`]: throttles logins after repeated wrong passwords for one user.
+//! [`LoginThrottle`]: throttles logins after repeated wrong passwords for one user.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
@@ -21,7 +21,7 @@ const SLOTS: usize = 16_384;
 /// out elsewhere. All share a fixed number of counters, which a hash of name and address selects. So the memory is bounded,
 /// and nobody can push out the counter of another user with many names. The hash is random for each broker.
 #[derive(Debug)]
-pub struct Guesses<S = RandomState> {
+pub struct LoginThrottle<S = RandomState> {
     slots: Mutex<Vec<Slot>>,
     hasher: S,
 }
@@ -34,16 +34,16 @@ struct Slot {
     last: Option<Instant>,
 }
 
-impl Default for Guesses {
-    fn default() -> Guesses {
-        Guesses::new(RandomState::new())
+impl Default for LoginThrottle {
+    fn default() -> LoginThrottle {
+        LoginThrottle::new(RandomState::new())
     }
 }
 
-impl<S: BuildHasher> Guesses<S> {
+impl<S: BuildHasher> LoginThrottle<S> {
     /// Selects the counters with `hasher`.
-    pub fn new(hasher: S) -> Guesses<S> {
-        Guesses { slots: Mutex::new(vec![Slot::default(); SLOTS]), hasher }
+    pub fn new(hasher: S) -> LoginThrottle<S> {
+        LoginThrottle { slots: Mutex::new(vec![Slot::default(); SLOTS]), hasher }
     }
 
     /// Counts a login as failed until [`succeeded`](Self::succeeded), so that many at the same time are no way around the
@@ -93,46 +93,46 @@ mod tests {
 
     #[test]
     fn each_failure_after_the_first_ones_doubles_the_wait() {
-        let (guesses, mut now) = (Guesses::default(), Instant::now());
+        let (login_throttle, mut now) = (LoginThrottle::default(), Instant::now());
         let alice = user("alice");
         for _ in 0..FREE {
-            assert_eq!(guesses.begin(&alice, None, now), Ok(()));
+            assert_eq!(login_throttle.begin(&alice, None, now), Ok(()));
         }
         for seconds in [1, 2, 4, 8, 16, 30, 30] {
             let wait = Duration::from_secs(seconds);
-            assert_eq!(guesses.begin(&alice, None, now), Err(wait));
-            assert_eq!(guesses.begin(&alice, None, now), Err(wait), "a refused login does not count");
+            assert_eq!(login_throttle.begin(&alice, None, now), Err(wait));
+            assert_eq!(login_throttle.begin(&alice, None, now), Err(wait), "a refused login does not count");
             now += wait;
-            assert_eq!(guesses.begin(&alice, None, now), Ok(()));
+            assert_eq!(login_throttle.begin(&alice, None, now), Ok(()));
         }
-        assert_eq!(guesses.begin(&alice, Some([10, 0, 0, 1].into()), now), Ok(()), "another address");
-        guesses.succeeded(&alice, None);
-        assert_eq!(guesses.begin(&alice, None, now), Ok(()));
+        assert_eq!(login_throttle.begin(&alice, Some([10, 0, 0, 1].into()), now), Ok(()), "another address");
+        login_throttle.succeeded(&alice, None);
+        assert_eq!(login_throttle.begin(&alice, None, now), Ok(()));
     }
 
     #[test]
     fn failures_are_forgotten_after_a_while() {
-        let (guesses, now) = (Guesses::default(), Instant::now());
+        let (login_throttle, now) = (LoginThrottle::default(), Instant::now());
         for _ in 0..FREE {
-            guesses.begin(&user("a"), None, now).unwrap();
+            login_throttle.begin(&user("a"), None, now).unwrap();
         }
-        assert!(guesses.begin(&user("a"), None, now).is_err());
+        assert!(login_throttle.begin(&user("a"), None, now).is_err());
         for _ in 0..FREE {
-            assert_eq!(guesses.begin(&user("a"), None, now + MEMORY), Ok(()));
+            assert_eq!(login_throttle.begin(&user("a"), None, now + MEMORY), Ok(()));
         }
-        assert!(guesses.begin(&user("a"), None, now + MEMORY).is_err());
+        assert!(login_throttle.begin(&user("a"), None, now + MEMORY).is_err());
     }
 
     #[test]
     fn the_failures_of_many_names_do_not_hide_those_of_one() {
-        let (guesses, now) = (Guesses::default(), Instant::now());
+        let (login_throttle, now) = (LoginThrottle::default(), Instant::now());
         for _ in 0..FREE {
-            guesses.begin(&user("victim"), None, now).unwrap();
+            login_throttle.begin(&user("victim"), None, now).unwrap();
         }
         for n in 0..4 * SLOTS {
-            let _ = guesses.begin(&user(&n.to_string()), None, now);
+            let _ = login_throttle.begin(&user(&n.to_string()), None, now);
         }
-        assert!(guesses.begin(&user("victim"), None, now).is_err());
-        assert_eq!(guesses.slots.lock().unwrap().len(), SLOTS);
+        assert!(login_throttle.begin(&user("victim"), None, now).is_err());
+        assert_eq!(login_throttle.slots.lock().unwrap().len(), SLOTS);
     }
 }

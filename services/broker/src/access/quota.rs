@@ -35,25 +35,25 @@ pub enum Use {
 
 /// When each caller has used up its quota. All calls of a principal share one entry.
 #[derive(Debug, Default)]
-pub struct Paces(Mutex<HashMap<Principal, Arc<Pace>>>);
+pub struct QuotaUsages(Mutex<HashMap<Principal, Arc<QuotaUsage>>>);
 
 /// The use of one caller.
 #[derive(Debug, Default)]
-pub struct Pace {
+pub struct QuotaUsage {
     /// One entry for each [`Use`].
-    paid: Mutex<[Option<Paid>; 3]>,
+    paid: Mutex<[Option<QuotaDebt>; 3]>,
     connections: Connections,
 }
 
 /// When everything used so far is paid for by the quota.
 #[derive(Debug, Clone, Copy)]
-struct Paid {
+struct QuotaDebt {
     at: Instant,
     /// The quota with which the time was computed.
     per_second: u64,
 }
 
-impl Paid {
+impl QuotaDebt {
     /// The time with another quota. So a higher quota also helps a caller that has a large debt.
     fn with_quota(self, per_second: u64, now: Instant) -> Instant {
         if per_second == self.per_second || self.at <= now {
@@ -63,22 +63,22 @@ impl Paid {
     }
 }
 
-impl Paces {
+impl QuotaUsages {
     /// The entry of a caller.
-    pub fn of(&self, principal: &Principal) -> Arc<Pace> {
+    pub fn of(&self, principal: &Principal) -> Arc<QuotaUsage> {
         let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(pace) = callers.get(principal) {
-            return Arc::clone(pace);
+        if let Some(usage) = callers.get(principal) {
+            return Arc::clone(usage);
         }
         if callers.len() >= MANY_CALLERS {
             let now = Instant::now();
-            callers.retain(|_, pace| Arc::strong_count(pace) > 1 || pace.is_behind(now));
+            callers.retain(|_, usage| Arc::strong_count(usage) > 1 || usage.is_behind(now));
         }
         Arc::clone(callers.entry(principal.clone()).or_default())
     }
 }
 
-impl Pace {
+impl QuotaUsage {
     /// Counts what a caller has used.
     fn charge(&self, what: Use, amount: u64, per_second: u64, now: Instant) {
         let mut paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,7 +86,7 @@ impl Pace {
         let from =
             paid[what as usize].map_or(earliest, |paid| paid.with_quota(per_second, now).max(earliest));
         let cost = Duration::from_secs_f64(amount as f64 / per_second as f64);
-        paid[what as usize] = Some(Paid { at: from + cost, per_second });
+        paid[what as usize] = Some(QuotaDebt { at: from + cost, per_second });
     }
 
     /// When the caller may go on; `None`: at once.
@@ -105,14 +105,14 @@ impl Pace {
 pub struct Throttle {
     control: Arc<AccessControl>,
     principal: Principal,
-    pace: Arc<Pace>,
+    usage: Arc<QuotaUsage>,
 }
 
 impl Throttle {
     /// The quota of `principal`.
     pub fn new(control: &Arc<AccessControl>, principal: &Principal) -> Throttle {
-        let pace = control.paces().of(principal);
-        Throttle { control: Arc::clone(control), principal: principal.clone(), pace }
+        let usage = control.quota_usages().of(principal);
+        Throttle { control: Arc::clone(control), principal: principal.clone(), usage }
     }
 
     /// The limit per second; `None` if there is none.
@@ -137,7 +137,7 @@ impl Throttle {
             return Ok(());
         }
         let Some(limit) = self.limit_of(|quota| quota.connections) else { return Ok(()) };
-        if self.pace.connections.admit(&connection.0, limit) {
+        if self.usage.connections.admit(&connection.0, limit) {
             return Ok(());
         }
         let message =
@@ -148,8 +148,8 @@ impl Throttle {
     /// Counts what the caller has used. Returns when it may go on; `None`: at once.
     pub fn charge(&self, what: Use, amount: usize) -> Option<Instant> {
         let (limit, now) = (self.limit(what)?, Instant::now());
-        self.pace.charge(what, amount as u64, limit, now);
-        self.pace.wait_until(what, now)
+        self.usage.charge(what, amount as u64, limit, now);
+        self.usage.wait_until(what, now)
     }
 
     /// Whether the caller would have to wait for so long that single calls are refused.
@@ -190,7 +190,7 @@ impl Throttle {
             latest = latest.max(Some(until.min(now + LONGEST_MEMBER_WAIT)));
         }
         // Heartbeats and polls are never refused. If those above the quota counted, their debt would grow without end.
-        if self.pace.wait_until(Use::Calls, now).is_none_or(|until| until - now <= LONGEST_MEMBER_WAIT) {
+        if self.usage.wait_until(Use::Calls, now).is_none_or(|until| until - now <= LONGEST_MEMBER_WAIT) {
             self.charge(Use::Calls, 1);
         }
         if let Some(until) = latest {
@@ -216,36 +216,36 @@ mod tests {
 
     #[test]
     fn a_caller_gets_its_rate_and_what_it_has_saved_in_a_second() {
-        let (pace, now) = (Pace::default(), Instant::now() + Duration::from_secs(10));
+        let (usage, now) = (QuotaUsage::default(), Instant::now() + Duration::from_secs(10));
         let wait = |seconds: u64| {
             let at = now + Duration::from_secs(seconds);
-            pace.wait_until(Use::BytesIn, at).map(|until| until - at)
+            usage.wait_until(Use::BytesIn, at).map(|until| until - at)
         };
-        pace.charge(Use::BytesIn, 1_000, 1_000, now);
+        usage.charge(Use::BytesIn, 1_000, 1_000, now);
         assert_eq!(wait(0), None, "saved up");
-        pace.charge(Use::BytesIn, 3_000, 1_000, now);
+        usage.charge(Use::BytesIn, 3_000, 1_000, now);
         assert_eq!(wait(0), Some(Duration::from_secs(3)));
         assert_eq!(wait(2), Some(Duration::from_secs(1)));
         assert_eq!(wait(3), None);
-        pace.charge(Use::BytesIn, 2_000, 1_000, now + Duration::from_secs(100));
+        usage.charge(Use::BytesIn, 2_000, 1_000, now + Duration::from_secs(100));
         assert_eq!(wait(100), Some(Duration::from_secs(1)), "only one second is saved");
-        assert_eq!(pace.wait_until(Use::BytesOut, now), None, "the others do not matter");
+        assert_eq!(usage.wait_until(Use::BytesOut, now), None, "the others do not matter");
         let later = now + Duration::from_secs(200);
-        (0..100).for_each(|_| pace.charge(Use::BytesIn, 5_000, 1_000, later));
+        (0..100).for_each(|_| usage.charge(Use::BytesIn, 5_000, 1_000, later));
         assert_eq!(wait(200), Some(Duration::from_secs(499)), "the debts of parallel calls add up");
-        pace.charge(Use::BytesIn, 0, 2_000, later);
+        usage.charge(Use::BytesIn, 0, 2_000, later);
         assert_eq!(wait(200), Some(Duration::from_millis(249_500)), "a higher quota pays them sooner");
     }
 
     #[test]
     fn callers_without_open_calls_are_forgotten() {
-        let paces = Paces::default();
+        let quota_usages = QuotaUsages::default();
         let caller = |n: usize| Principal::user(&n.to_string()).unwrap();
-        let open = paces.of(&caller(0));
+        let open = quota_usages.of(&caller(0));
         for n in 1..3 * MANY_CALLERS {
-            paces.of(&caller(n));
+            quota_usages.of(&caller(n));
         }
-        assert!(paces.0.lock().unwrap().len() <= MANY_CALLERS);
-        assert!(Arc::ptr_eq(&open, &paces.of(&caller(0))));
+        assert!(quota_usages.0.lock().unwrap().len() <= MANY_CALLERS);
+        assert!(Arc::ptr_eq(&open, &quota_usages.of(&caller(0))));
     }
 }
