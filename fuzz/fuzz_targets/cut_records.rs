@@ -1,4 +1,5 @@
-//! Fuzzes the search for intact batches in a file that a recovery has cut off: any bytes stand around one batch.
+//! Fuzzes the search for intact batches in a file that a recovery has cut off: any bytes stand around one
+//! batch.
 #![no_main]
 
 mod common;

@@ -1,4 +1,5 @@
-//! Fuzzes the decoder of `__transaction_state`. The first byte is the length of the key, the rest is the value.
+//! Fuzzes the decoder of `__transaction_state`. The first byte is the length of the key, the rest is the
+//! value.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -19,12 +19,13 @@ const YIELD_THRESHOLD: usize = 256 * 1024;
 
 /// The request or the answer of a method.
 ///
-/// prost's own functions are generic, so the compiler would translate them in each crate that calls them. These are
-/// translated once, in this crate.
+/// prost's own functions are generic, so the compiler would translate them in each crate that calls them.
+/// These are translated once, in this crate.
 pub trait CallMessage: Send + Sync + 'static {
     /// Decodes a message. Its fields of type `bytes` share the memory of `bytes`.
     ///
-    /// Errors: `INVALID_REQUEST` if a field has too many elements, and the status `INTERNAL` if the bytes are malformed.
+    /// Errors: `INVALID_REQUEST` if a field has too many elements, and the status `INTERNAL` if the bytes are
+    /// malformed.
     fn read(bytes: Bytes) -> Result<Self, Status>
     where
         Self: Sized;

@@ -1,4 +1,5 @@
-//! The debug output of messages with secrets. It names the message and none of its fields, so that no log can contain them.
+//! The debug output of messages with secrets. It names the message and none of its fields, so that no log can
+//! contain them.
 
 use crate::internal::v1 as internal;
 use crate::v1;

@@ -39,8 +39,8 @@ fn start_controllers(cluster: &mut Cluster) {
     ids.iter().for_each(|id| drop(cluster.controller(*id).await_ready()));
 }
 
-/// Creates a topic and waits until every broker knows it. After a restart of the controllers, a broker may not
-/// have connected to them again yet.
+/// Creates a topic and waits until every broker knows it. After a restart of the controllers, a broker may
+/// not have connected to them again yet.
 fn create_after_restart(cluster: &Cluster, topic: &str) {
     cluster.create_topic(topic, 1, &[]);
     for id in cluster.broker_ids() {

@@ -10,7 +10,8 @@
 //! To repeat a run, set its seed: `THALWEG_SIM_SEED=7 cargo test -p thalweg-tests --test simulation one_run
 //! -- --nocapture`. `THALWEG_SIM_SHOW=info` (or debug, trace) also prints the log of the services.
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
-//! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every second.
+//! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
+//! second.
 
 mod checker;
 mod child;

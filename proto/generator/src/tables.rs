@@ -16,7 +16,8 @@ pub fn call_messages(protos: &FileDescriptorSet) -> String {
     format!("call_messages! {{\n{}}}\n", names.into_iter().map(path).collect::<String>())
 }
 
-/// The source of `fields_of` in `scan.rs`: the paths to the repeated fields of each request of the public API.
+/// The source of `fields_of` in `scan.rs`: the paths to the repeated fields of each request of the public
+/// API.
 pub fn repeated_fields(protos: &FileDescriptorSet) -> String {
     let public = || protos.file.iter().filter(|file| file.package() == "thalweg.v1");
     let mut messages = BTreeMap::new();
@@ -39,8 +40,8 @@ pub fn repeated_fields(protos: &FileDescriptorSet) -> String {
     source + "    &[]\n}\n"
 }
 
-/// The fields of a message that are repeated or contain repeated fields, as a list of `Field`. `None` if there are
-/// none. Lists of numbers are left out, because they need at most eight times their encoded size.
+/// The fields of a message that are repeated or contain repeated fields, as a list of `Field`. `None` if
+/// there are none. Lists of numbers are left out, because they need at most eight times their encoded size.
 fn paths(messages: &BTreeMap<String, &DescriptorProto>, message: &str) -> Option<String> {
     let mut found = Vec::new();
     for field in &messages.get(message)?.field {

@@ -77,9 +77,9 @@ impl ByteBudget {
         }
     }
 
-    /// Waits until there is room, or until it is this caller's turn to go on without room. One caller at a time has
-    /// the turn, until it drops the permit. This is for callers that free their bytes only after they got more:
-    /// otherwise they would wait for each other. Cancel safe.
+    /// Waits until there is room, or until it is this caller's turn to go on without room. One caller at a
+    /// time has the turn, until it drops the permit. This is for callers that free their bytes only after
+    /// they got more: otherwise they would wait for each other. Cancel safe.
     pub async fn room_or_turn(&self) -> Option<OwnedSemaphorePermit> {
         tokio::select! {
             biased;

@@ -53,7 +53,8 @@ pub struct BrokerConfig {
     pub drop_damaged_records: Vec<TopicName>,
     /// Intervals and timeouts.
     pub intervals: BrokerIntervals,
-    /// The HTTP/2 and connection limits of both ports. Those for each address apply only to the port for clients.
+    /// The HTTP/2 and connection limits of both ports. Those for each address apply only to the port for
+    /// clients.
     pub server: ServerConfig,
     /// Encrypts connections. Default: none are encrypted.
     pub tls: Option<ServerTls>,
@@ -62,7 +63,8 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// What makes the broker unsafe in an open network, one sentence each. None if only this machine can reach it.
+    /// What makes the broker unsafe in an open network, one sentence each. None if only this machine can
+    /// reach it.
     pub fn security_warnings(&self) -> Vec<&'static str> {
         if self.listen.ip().is_loopback() && self.internal_listen.ip().is_loopback() {
             return Vec::new();
@@ -142,8 +144,8 @@ pub struct ConfigError {
     pub problem: String,
 }
 
-/// The largest message that the broker reads, in bytes: the largest batch that a topic can allow, and the fields
-/// around it.
+/// The largest message that the broker reads, in bytes: the largest batch that a topic can allow, and the
+/// fields around it.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = MAX_MESSAGE_BYTES as usize + 64 * 1024;
 /// The largest message without records that the broker reads, in bytes.
 const MAX_CONTROL_REQUEST_BYTES: usize = 8 * 1024 * 1024 + 64 * 1024;
@@ -177,8 +179,8 @@ pub struct BrokerLimits {
     /// reading produce streams and refuses unary calls with `THROTTLED`.
     pub in_flight_bytes: usize,
     /// The most bytes of incomplete requests, over all connections. Beyond it, the broker reads only
-    /// one incomplete request at a time, and refuses those that take longer than 5 s with `THROTTLED`. Beyond twice
-    /// this limit, it refuses all but small requests at once.
+    /// one incomplete request at a time, and refuses those that take longer than 5 s with `THROTTLED`. Beyond
+    /// twice this limit, it refuses all but small requests at once.
     pub half_received_bytes: usize,
     /// The most bytes of requests in flight on one produce stream. Beyond it, the broker stops reading the
     /// stream.
@@ -307,8 +309,8 @@ pub struct BrokerIntervals {
     /// How long a shutdown waits for the acks of appended requests before it refuses them. Default 3 s. Must
     /// be shorter than the server's drain deadline.
     pub answer_grace: Duration,
-    /// If a transaction began within this time after the previous commit on its stream, its markers wait up to this
-    /// time for the next transaction, and are replicated with its records. Default 5 ms.
+    /// If a transaction began within this time after the previous commit on its stream, its markers wait up
+    /// to this time for the next transaction, and are replicated with its records. Default 5 ms.
     pub marker_delay: Duration,
     /// How long a shutdown waits for calls and streams to end, and then again for the logs to close. Default
     /// 20 s.

@@ -70,8 +70,8 @@ impl Node {
         deadline.map_or(most, |deadline| most.min(deadline))
     }
 
-    /// Waits until this broker's metadata is as new as that of the controllers was when this call began. Returns
-    /// `false` if that cannot be confirmed. Takes at most two seconds, whatever the controllers do.
+    /// Waits until this broker's metadata is as new as that of the controllers was when this call began.
+    /// Returns `false` if that cannot be confirmed. Takes at most two seconds, whatever the controllers do.
     pub async fn wait_for_current_metadata(&self) -> bool {
         match self.controller.current_version().await {
             Ok(Some(version)) => {

@@ -74,7 +74,8 @@ impl Router {
         })
     }
 
-    /// The leader, the connection to it, and the metadata of the forwarded call. `None` if this controller leads.
+    /// The leader, the connection to it, and the metadata of the forwarded call. `None` if this controller
+    /// leads.
     async fn find_leader(
         &self,
         metadata: &MetadataMap,

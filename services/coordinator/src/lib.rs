@@ -1,7 +1,7 @@
-//! The coordinator serves consumer groups and transactions. A shard is a partition of `__consumer_offsets` with all
-//! its groups, or a partition of `__transaction_state` with all its transactional ids. Each coordinator serves the
-//! shards that are leased to it. It stores nothing on disk: it replays a shard's partition before it serves the shard,
-//! and writes changes through the brokers with acks=all.
+//! The coordinator serves consumer groups and transactions. A shard is a partition of `__consumer_offsets`
+//! with all its groups, or a partition of `__transaction_state` with all its transactional ids. Each
+//! coordinator serves the shards that are leased to it. It stores nothing on disk: it replays a shard's
+//! partition before it serves the shard, and writes changes through the brokers with acks=all.
 //!
 //! ```text
 //!   brokers ─Exchange─► exchange ─► serving (one task per shard) ─► shard, transactions (pure)

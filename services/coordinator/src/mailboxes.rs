@@ -1,4 +1,5 @@
-//! The mailboxes of the shards that this coordinator loads or serves. Each shard's task takes its messages from one.
+//! The mailboxes of the shards that this coordinator loads or serves. Each shard's task takes its messages
+//! from one.
 
 use crate::reply_queue::Responder;
 use crate::shard::CallId;

@@ -5,9 +5,9 @@
 //!                                                      │                          │
 //!                                         Thalweg's own API (SDK)    StatefulSet's scale, claims, Secrets, status
 //! ```
-//! Pure functions ([`topic::decide`], [`user::decide`], [`cluster::decide`]) decide what to do from the observed state. The
-//! operator remembers nothing except what is in the status of a resource. So it can stop at any point, and
-//! another one continues.
+//! Pure functions ([`topic::decide`], [`user::decide`], [`cluster::decide`]) decide what to do from the
+//! observed state. The operator remembers nothing except what is in the status of a resource. So it can stop
+//! at any point, and another one continues.
 #![forbid(unsafe_code)]
 
 pub mod cluster;

@@ -122,8 +122,8 @@ pub struct Operator<C> {
 }
 
 impl Operator<SdkConnect> {
-    /// An operator that reaches Thalweg clusters with the SDK. `tls` encrypts these connections, and `token` tells the
-    /// brokers who the operator is.
+    /// An operator that reaches Thalweg clusters with the SDK. `tls` encrypts these connections, and `token`
+    /// tells the brokers who the operator is.
     pub fn new(
         config: OperatorConfig,
         kubernetes: Kubernetes,

@@ -60,8 +60,8 @@ pub const TLS_FILES: [&str; 3] = ["tls_ca_file", "tls_cert_file", "tls_key_file"
 /// The files for encrypted connections. Clap's ids of the fields are in [`TLS_FILES`].
 #[derive(Debug, Clone, Default, Args)]
 pub struct TlsFileArgs {
-    /// PEM file with the certificates of the CAs that sign the servers' certificates. Client commands then use TLS.
-    /// The file is read again when it changes
+    /// PEM file with the certificates of the CAs that sign the servers' certificates. Client commands then
+    /// use TLS. The file is read again when it changes
     #[arg(long, global = true, env = "THALWEG_TLS_CA_FILE", value_name = "FILE", visible_alias = "tls-ca")]
     pub tls_ca_file: Option<PathBuf>,
     /// PEM file with the own certificate. Servers need one

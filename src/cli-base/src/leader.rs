@@ -10,8 +10,8 @@ const CONTROLLER_CHECK: Duration = Duration::from_secs(1);
 /// A change fails if the controllers have had no leader for this time. An election takes less time.
 const LEADERLESS_LIMIT: Duration = Duration::from_secs(5);
 
-/// Waits for a change of the metadata. Fails early, and with the reason, if the controllers have no leader. Other
-/// errors are converted with `refuse`.
+/// Waits for a change of the metadata. Fails early, and with the reason, if the controllers have no leader.
+/// Other errors are converted with `refuse`.
 pub async fn change<T>(
     admin: &Admin,
     request: impl Future<Output = Result<T, ClientError>>,

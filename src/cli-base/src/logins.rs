@@ -1,7 +1,7 @@
 //! Saved logins: after `thalweg login`, later commands send the token to the same brokers, and to no others.
 //!
-//! The file `thalweg/logins.json` in the user's configuration folder contains them, by the address of the broker. Only the
-//! user can read it.
+//! The file `thalweg/logins.json` in the user's configuration folder contains them, by the address of the
+//! broker. Only the user can read it.
 
 use crate::error::CliError;
 use crate::profiles::config_folder;
@@ -37,8 +37,8 @@ impl Logins {
         Logins { path: folder.join("logins.json") }
     }
 
-    /// The token of the login at one of these addresses. An expired login counts as none, and so does a file that cannot
-    /// be read: the broker then says that it needs a credential.
+    /// The token of the login at one of these addresses. An expired login counts as none, and so does a file
+    /// that cannot be read: the broker then says that it needs a credential.
     pub fn token(&self, bootstrap: &[String], now: Timestamp) -> Option<String> {
         let mut logins = self.load(now);
         bootstrap.iter().find_map(|address| logins.remove(address)).map(|login| login.token)

@@ -1,7 +1,7 @@
 //! Saved connections: `thalweg profile use prod` makes later commands use the addresses and files of `prod`.
 //!
-//! Each profile is a file with the flags of [`SAVED`], in `thalweg/profiles` in the user's configuration folder. The file
-//! `thalweg/profile` there names the one in use.
+//! Each profile is a file with the flags of [`SAVED`], in `thalweg/profiles` in the user's configuration
+//! folder. The file `thalweg/profile` there names the one in use.
 
 use crate::error::CliError;
 use std::collections::BTreeMap;
@@ -11,7 +11,8 @@ use thalweg_runtime::config::ConfigFile;
 /// The flags that a profile contains.
 pub const SAVED: [&str; 5] = ["bootstrap", "tls-ca-file", "tls-cert-file", "tls-key-file", "token-file"];
 
-/// The folder with the settings of the user who runs this process. `None` if the environment names no home folder.
+/// The folder with the settings of the user who runs this process. `None` if the environment names no home
+/// folder.
 pub fn config_folder() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config = variable("XDG_CONFIG_HOME").or_else(|| variable("HOME").map(|home| home.join(".config")));

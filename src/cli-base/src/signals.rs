@@ -18,8 +18,8 @@ pub async fn stop_signal() -> Result<(), CliError> {
     }
 }
 
-/// Exits on the second signal, with this message. The command may be unable to stop cleanly, for example because
-/// nobody reads its output.
+/// Exits on the second signal, with this message. The command may be unable to stop cleanly, for example
+/// because nobody reads its output.
 pub async fn exit_on_second_signal(message: &'static str) {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))

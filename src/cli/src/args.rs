@@ -73,7 +73,8 @@ pub enum Command {
     Broker(Box<BrokerArgs>),
     /// Run a coordinator, which manages consumer groups
     Coordinator(CoordinatorArgs),
-    /// Run the Kubernetes operator, which manages topics, users and brokers, or print its resource definitions
+    /// Run the Kubernetes operator, which manages topics, users and brokers, or print its resource
+    /// definitions
     Operator(OperatorArgs),
     /// Create, list, describe, change and delete topics
     Topic(TopicArgs),

@@ -45,10 +45,11 @@ pub struct ClientConfig {
     pub retry_backoff: Duration,
     /// The longest pause before a retry (`retry.backoff.max.ms`). Default 1 s.
     pub retry_backoff_max: Duration,
-    /// Certificates for encrypted connections (`security.protocol=SSL`). The addresses must contain the names that
-    /// the brokers' certificates are for. Default `None`: connections are not encrypted.
+    /// Certificates for encrypted connections (`security.protocol=SSL`). The addresses must contain the names
+    /// that the brokers' certificates are for. Default `None`: connections are not encrypted.
     pub tls: Option<Tls>,
-    /// Tells the brokers who the client is, if the cluster checks access (`sasl.jaas.config`). Default `None`.
+    /// Tells the brokers who the client is, if the cluster checks access (`sasl.jaas.config`). Default
+    /// `None`.
     pub token: Option<Token>,
 }
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 use thalweg_core::ErrorCode;
 
 impl Client {
-    /// Exchanges a user's password for a token, which expires: after an hour if `lifetime` is `None`, and after a day at
-    /// the latest. `principal` is for example `user:alice`. Use it with [`tls`](ClientConfig::tls): without encryption,
-    /// everyone on the way can read the password.
+    /// Exchanges a user's password for a token, which expires: after an hour if `lifetime` is `None`, and
+    /// after a day at the latest. `principal` is for example `user:alice`. Use it with
+    /// [`tls`](ClientConfig::tls): without encryption, everyone on the way can read the password.
     ///
     /// ```no_run
     /// # async fn example(password: &str) -> Result<(), Box<dyn std::error::Error>> {

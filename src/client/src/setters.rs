@@ -1,8 +1,8 @@
 //! Chained setters for the settings types.
 
 /// Adds a method for each field that sets the field and returns the settings, so that settings can be written
-/// as one expression. A field marked `some` is an `Option`, and its method takes the value itself. A field marked
-/// `text` also takes a `&str`.
+/// as one expression. A field marked `some` is an `Option`, and its method takes the value itself. A field
+/// marked `text` also takes a `&str`.
 macro_rules! setters {
     ($type:ident { $($rest:tt)* }) => {
         impl $type {

@@ -1,5 +1,6 @@
-//! What metadata costs with 10,000 to 1,000,000 partitions on 100 brokers: the real commands, snapshots and comparisons
-//! of the controllers, without any records. Run it with `cargo bench -p thalweg-core --bench metadata`.
+//! What metadata costs with 10,000 to 1,000,000 partitions on 100 brokers: the real commands, snapshots and
+//! comparisons of the controllers, without any records. Run it with
+//! `cargo bench -p thalweg-core --bench metadata`.
 
 use std::time::{Duration, Instant};
 use thalweg_core::metadata::codec::{decode_image, encode_command, encode_image};

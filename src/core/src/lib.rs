@@ -1,6 +1,7 @@
 //! The domain model of Thalweg: ids, record batches, errors, topic configuration, cluster metadata,
-//! consumer groups, transactions and access rules. The crate only contains values and pure functions. Time and randomness are passed in as
-//! arguments, so that the same code runs in a service, in a test and in a deterministic simulation.
+//! consumer groups, transactions and access rules. The crate only contains values and pure functions. Time
+//! and randomness are passed in as arguments, so that the same code runs in a service, in a test and in a
+//! deterministic simulation.
 #![forbid(unsafe_code)]
 
 pub mod access;

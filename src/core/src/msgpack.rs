@@ -1,8 +1,8 @@
 //! MessagePack with field names: the encoding of metadata and of the records of groups.
 //!
 //! `rmp_serde` writes it. Its reader is compiled for each pair of a Rust type and a MessagePack type, which
-//! would be a third of this crate's code (ADR 24). [`Reader`] reads only what the Rust type asks for. For rare types
-//! and for unknown fields, it calls the reader of `rmp_serde`.
+//! would be a third of this crate's code (ADR 24). [`Reader`] reads only what the Rust type asks for. For
+//! rare types and for unknown fields, it calls the reader of `rmp_serde`.
 
 use rmp::decode;
 use rmp_serde::decode::ReadReader;
@@ -65,7 +65,8 @@ impl<'de> Reader<'de> {
         Ok(Elements { reader: self, left })
     }
 
-    /// The name of an enum's variant. It stands alone, or is the only key of a map with the variant's content.
+    /// The name of an enum's variant. It stands alone, or is the only key of a map with the variant's
+    /// content.
     #[inline(never)]
     fn variant(&mut self) -> Result<Variant<'_, 'de>, Error> {
         let mut after_map = self.0;
@@ -192,7 +193,8 @@ impl<'de> de::SeqAccess<'de> for Elements<'_, 'de> {
         seed.deserialize(&mut *self.reader).map(Some)
     }
 
-    /// The length in the input cannot be trusted. serde allocates at most 1 MiB before it has read the elements.
+    /// The length in the input cannot be trusted. serde allocates at most 1 MiB before it has read the
+    /// elements.
     fn size_hint(&self) -> Option<usize> {
         Some(self.reader.0.len().min(self.left as usize))
     }

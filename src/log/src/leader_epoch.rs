@@ -238,8 +238,9 @@ impl LeaderEpochFile {
         self.persist_in(&*Arc::clone(&self.storage))
     }
 
-    /// Like [`LeaderEpochFile::persist`], as a part of a batch. The first file of a log is written in place, which saves
-    /// thousands of renames. A crash may leave it incomplete, and the next start then rebuilds it.
+    /// Like [`LeaderEpochFile::persist`], as a part of a batch. The first file of a log is written in place,
+    /// which saves thousands of renames. A crash may leave it incomplete, and the next start then rebuilds
+    /// it.
     pub(crate) fn persist_in_batch(&mut self, batch: &BatchedStorage) -> Result<(), StateFileError> {
         if self.exists || self.unwritten_from.is_none() {
             return self.persist_in(batch);

@@ -5,8 +5,9 @@
 //! tenth of a second. So a deleted file stays open and is shortened step by step. If the process ends, the
 //! kernel frees the rest.
 //!
-//! Many small segments delay appends too, because each deletion needs a sync. A log can therefore leave the deletion of
-//! its old segments to this thread, which pauses after each one, and frees small segments in pieces too.
+//! Many small segments delay appends too, because each deletion needs a sync. A log can therefore leave the
+//! deletion of its old segments to this thread, which pauses after each one, and frees small segments in
+//! pieces too.
 
 use crate::segment::Segment;
 use crate::storage::{LogFile, Storage};
@@ -147,8 +148,8 @@ impl Reclaimer {
         self.take(Removed { segment: Some(segment), file });
     }
 
-    /// Like [`Reclaimer::take_segment`], for a call from a [`DeleteNext`]. A small segment is freed in pieces too,
-    /// before the next one is deleted.
+    /// Like [`Reclaimer::take_segment`], for a call from a [`DeleteNext`]. A small segment is freed in pieces
+    /// too, before the next one is deleted.
     pub fn take_deleted_segment(&self, segment: Arc<Segment>, file: Arc<dyn LogFile>) {
         self.take_deleted(Removed { segment: Some(segment), file });
     }
@@ -172,7 +173,8 @@ impl Reclaimer {
         is_started && !self.shared.is_space_short()
     }
 
-    /// Calls `delete_next` in the reclaimer's thread, with pauses, until it returns `false` or the reclaimer stops.
+    /// Calls `delete_next` in the reclaimer's thread, with pauses, until it returns `false` or the reclaimer
+    /// stops.
     pub fn delete_later(&self, delete_next: DeleteNext) {
         self.shared.lock().deletions.push_back(Deletion { delete_next, since: Instant::now() });
         self.shared.wake.notify_one();

@@ -1,5 +1,5 @@
-//! The logs of a data directory, and those of them that periodic work must look at. So the frequent work costs nothing
-//! for idle logs.
+//! The logs of a data directory, and those of them that periodic work must look at. So the frequent work
+//! costs nothing for idle logs.
 
 use crate::log::Log;
 use std::collections::BTreeMap;
@@ -64,7 +64,8 @@ pub(crate) struct Registry {
     pub all: LogSet,
     /// The logs whose policy has contained `compact` since they were opened.
     pub compacted: LogSet,
-    /// The logs that have `flush.ms` and may have unsynced records. A log knows whether it is in the list, so it is there once.
+    /// The logs that have `flush.ms` and may have unsynced records. A log knows whether it is in the list, so
+    /// it is there once.
     cached: Mutex<Vec<Weak<Log>>>,
 }
 

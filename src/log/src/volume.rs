@@ -346,8 +346,8 @@ impl Volume {
         self.has_deleted.store(true, Ordering::Release);
     }
 
-    /// Writes all checkpoints if logs were deleted. Returns whether they no longer contain these logs. An error
-    /// only causes a warning, because the next call tries again.
+    /// Writes all checkpoints if logs were deleted. Returns whether they no longer contain these logs. An
+    /// error only causes a warning, because the next call tries again.
     pub fn forget_deleted(&self) -> bool {
         let _forgetting = self.forgetting.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.has_deleted.swap(false, Ordering::AcqRel) {

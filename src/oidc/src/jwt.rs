@@ -7,7 +7,8 @@ use serde::Deserialize;
 
 /// How much the clocks of the provider and of this machine may differ, in seconds.
 const LEEWAY: u64 = 30;
-/// The start of the year 10000, in seconds since 1970. A later expiry is an error, such as a time in milliseconds.
+/// The start of the year 10000, in seconds since 1970. A later expiry is an error, such as a time in
+/// milliseconds.
 const MAX_EXPIRY: u64 = 253_402_300_800;
 
 /// The public keys of a provider.

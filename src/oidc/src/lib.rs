@@ -1,4 +1,5 @@
-//! Verifies the tokens of an OpenID Connect provider. Kubernetes is one: its tokens tell which service account a pod has.
+//! Verifies the tokens of an OpenID Connect provider. Kubernetes is one: its tokens tell which service
+//! account a pod has.
 //!
 //! ```text
 //!   token ─► jwt: signature, issuer, audience, times ─► subject

@@ -30,7 +30,8 @@ pub struct ProviderConfig {
     pub issuer: String,
     /// The audience that the tokens must name.
     pub audience: String,
-    /// A PEM file with the certificates of the CAs that sign the provider's certificate. Default: those of this machine.
+    /// A PEM file with the certificates of the CAs that sign the provider's certificate. Default: those of
+    /// this machine.
     pub ca_file: Option<PathBuf>,
     /// A file with a token for the provider itself. Kubernetes' API server needs one.
     pub token_file: Option<PathBuf>,
@@ -89,8 +90,8 @@ impl Provider {
         Provider { pause, ..self }
     }
 
-    /// Verifies a token. Fetches the provider's keys if they are old, or if the token names an unknown key. If the
-    /// provider does not answer, the known keys stay in use.
+    /// Verifies a token. Fetches the provider's keys if they are old, or if the token names an unknown key.
+    /// If the provider does not answer, the known keys stay in use.
     pub async fn verify(&self, token: &str) -> Result<Identity, TokenError> {
         let mut hash = [0; 32];
         hash.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
@@ -152,7 +153,8 @@ impl Provider {
         }
     }
 
-    /// Fetches the keys, unless another call has done so since `before`, or an attempt was made a short time ago.
+    /// Fetches the keys, unless another call has done so since `before`, or an attempt was made a short time
+    /// ago.
     // Returns a box, so that the HTTP client is compiled here and not in the broker (ADR 24).
     fn fetch_keys<'a>(&'a self, before: &'a Arc<Keys>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
@@ -174,7 +176,8 @@ impl Provider {
             };
             fetched.succeeded_at = Some(Instant::now());
             self.keys.store(Arc::new(keys));
-            // A key may be gone because it was stolen. This comes second, so that no token of the old keys is added later.
+            // A key may be gone because it was stolen. This comes second, so that no token of the old keys is
+            // added later.
             self.remembered().clear();
         })
     }

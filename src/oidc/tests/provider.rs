@@ -193,8 +193,8 @@ async fn an_issuer_must_describe_itself_over_tls() {
     assert_eq!(other.verify(&key.token(claims)).await, Err(TokenError::NoKeys));
 }
 
-/// Kubernetes signs with RS256. The file has a token in its first line, and then the keys. OpenSSL made the signature,
-/// because ring cannot create RSA keys.
+/// Kubernetes signs with RS256. The file has a token in its first line, and then the keys. OpenSSL made the
+/// signature, because ring cannot create RSA keys.
 #[test]
 fn a_token_with_an_rsa_signature_is_verified() {
     let (token, keys) = include_str!("rs256.txt").split_once('\n').unwrap();

@@ -1,4 +1,5 @@
-//! Slows down consumers that read old data, and calls that create or delete topics, while producers wait for a processor.
+//! Slows down consumers that read old data, and calls that create or delete topics, while producers wait for
+//! a processor.
 //!
 //! ```text
 //!   produce request ─► wrote()              notes that producers are active
@@ -32,7 +33,8 @@ const WRITES_CHECK: Duration = Duration::from_millis(10);
 const SMALL_READ: usize = 256 << 10;
 /// A new topic takes about as much processor time as a read of this many bytes.
 const TOPIC_COST: usize = 128 << 10;
-/// The fixed cost of a call that creates or deletes topics. Controllers and brokers sync their disks for each call.
+/// The fixed cost of a call that creates or deletes topics. Controllers and brokers sync their disks for each
+/// call.
 const TOPICS_CALL_COST: usize = 1 << 20;
 /// A shorter pause waits for the next read, because timers have a resolution of a millisecond.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
@@ -72,7 +74,8 @@ impl Default for BulkReads {
 }
 
 impl BulkReads {
-    /// Starts the monitor. Without it there is no limit, as in a simulation. It ends after the last use of `self`.
+    /// Starts the monitor. Without it there is no limit, as in a simulation. It ends after the last use of
+    /// `self`.
     pub fn start_monitor(self: &Arc<Self>) {
         let reads = Arc::downgrade(self);
         let started =
@@ -83,7 +86,8 @@ impl BulkReads {
         }
     }
 
-    /// Notes a request of a producer, or batches from a leader: producers with acks=all wait for followers too.
+    /// Notes a request of a producer, or batches from a leader: producers with acks=all wait for followers
+    /// too.
     pub fn wrote(&self) {
         self.last_write.store(self.now(), Ordering::Relaxed);
     }
@@ -93,7 +97,8 @@ impl BulkReads {
         if self.rate.load(Ordering::Relaxed) < MAX_RATE { most.min(SMALL_READ) } else { most }
     }
 
-    /// Notes that `bytes` of old data were read. Returns how long this reader must pause before it reads more.
+    /// Notes that `bytes` of old data were read. Returns how long this reader must pause before it reads
+    /// more.
     pub fn reserve(&self, bytes: usize) -> Duration {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let last = self.last_read.swap(self.now(), Ordering::Relaxed);

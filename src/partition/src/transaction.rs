@@ -94,8 +94,9 @@ pub fn append_marker(
     ended.map(|(write, _)| write)
 }
 
-/// Like [`append_marker`], for a marker that records follow at once. It is synced and replicated together with them, or
-/// when the [`MarkerHold`] is dropped. If it were synced alone, the records would wait for that sync before theirs begins.
+/// Like [`append_marker`], for a marker that records follow at once. It is synced and replicated together
+/// with them, or when the [`MarkerHold`] is dropped. If it were synced alone, the records would wait for that
+/// sync before theirs begins.
 pub fn append_marker_before_records(
     partition: &Arc<Partition>,
     role: &Role,

@@ -30,8 +30,8 @@ pub struct RaftConfig {
     /// The first term in which this node can be elected, if it is higher than the next one. Default 0.
     ///
     /// If nodes are restored from older copies, they could otherwise use terms again in which entries were
-    /// written that the copies lack. Raft would take two different entries for the same. The time at which the
-    /// process started, in milliseconds, is higher than any term of an earlier process.
+    /// written that the copies lack. Raft would take two different entries for the same. The time at which
+    /// the process started, in milliseconds, is higher than any term of an earlier process.
     pub first_term: u64,
     /// The length of a tick. Default 100 ms.
     pub tick: Duration,

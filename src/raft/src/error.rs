@@ -168,8 +168,8 @@ pub enum RaftFailure {
         /// The last index in its store.
         last_index: u64,
     },
-    /// The leader's log differs from what this node knows to be committed. A majority of the group was restored
-    /// from older copies.
+    /// The leader's log differs from what this node knows to be committed. A majority of the group was
+    /// restored from older copies.
     #[error(
         "node {node_id} has the committed entry {index}, and its group has another one: the other nodes were restored from \
          an older copy; remove this voter from the group (thalweg cluster remove-voter {node_id}) and add it again, empty, \

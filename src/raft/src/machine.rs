@@ -44,9 +44,9 @@ pub trait StateMachine: Send + 'static {
     /// Encodes the whole state after the last applied command.
     fn snapshot(&self) -> Bytes;
 
-    /// The same as [`snapshot`](StateMachine::snapshot) in parts. Between two parts the node handles commands, so
-    /// that a large state does not delay them. The parts describe the state at the time of this call, whatever is
-    /// applied later.
+    /// The same as [`snapshot`](StateMachine::snapshot) in parts. Between two parts the node handles
+    /// commands, so that a large state does not delay them. The parts describe the state at the time of this
+    /// call, whatever is applied later.
     fn snapshot_parts(&self) -> SnapshotParts {
         Box::new(std::iter::once(self.snapshot()))
     }

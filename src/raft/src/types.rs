@@ -79,8 +79,8 @@ pub struct RaftStatus {
     pub commit: u64,
     /// The index of the last entry that the state machine has applied.
     pub applied: u64,
-    /// The index of the last entry that the store held when this process began. If a majority of the group was
-    /// restored from an older copy, entries up to this index may differ from the group's.
+    /// The index of the last entry that the store held when this process began. If a majority of the group
+    /// was restored from an older copy, entries up to this index may differ from the group's.
     pub log_end_at_start: u64,
     /// The voters at the index `applied`.
     pub voters: Vec<NodeId>,

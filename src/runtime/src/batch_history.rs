@@ -6,8 +6,8 @@ const MAX_SINGLES: u8 = 8;
 /// The sizes of the last messages of a stream.
 ///
 /// If a task yields before it sends, other tasks can add their items to the same message. That saves system
-/// calls under load, but only adds latency for a single caller. Under load some messages have several items even
-/// without a yield, and the task then yields again.
+/// calls under load, but only adds latency for a single caller. Under load some messages have several items
+/// even without a yield, and the task then yields again.
 #[derive(Debug, Default)]
 pub struct BatchHistory {
     // The number of consecutive messages with a single item, up to `MAX_SINGLES`.

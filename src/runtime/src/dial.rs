@@ -93,8 +93,8 @@ impl Dialer {
         self.connector_to(address, CONNECT_TIMEOUT).connect(endpoint).await
     }
 
-    /// A connection to `address` with the settings of `endpoint`. It opens at its first use, within `timeout`, and opens
-    /// again after a failure.
+    /// A connection to `address` with the settings of `endpoint`. It opens at its first use, within
+    /// `timeout`, and opens again after a failure.
     pub fn connect_lazy(&self, endpoint: Endpoint, address: &str, timeout: Duration) -> Channel {
         self.connector_to(address, timeout).connect_lazy(&endpoint)
     }
@@ -131,7 +131,8 @@ impl Dialer {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
         if self.is_encrypted {
-            // tonic refuses a URI with https, because it does not know our TLS. The requests still name the scheme.
+            // tonic refuses a URI with https, because it does not know our TLS. The requests still name the
+            // scheme.
             endpoint = endpoint.origin(format!("https://{address}").parse().map_err(|_| wrong())?);
         }
         Ok(self.connect_lazy(endpoint, address, CONNECT_TIMEOUT))

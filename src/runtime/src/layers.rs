@@ -1,6 +1,6 @@
 //! The middleware of all gRPC servers. [`GrpcServer`](crate::GrpcServer) applies it in this order, outermost
-//! first: stalled uploads, trace (metrics and spans), the size of headers, deadline, the limit of calls for each
-//! connection, panic, routes.
+//! first: stalled uploads, trace (metrics and spans), the size of headers, deadline, the limit of calls for
+//! each connection, panic, routes.
 //!
 //! Each layer has a cost for each call. Only the first also has a cost for each message of a stream: it reads
 //! the message's length. Response streams pass through unchanged, unless the client has set a deadline.

@@ -67,8 +67,8 @@ enum PortKind {
 #[derive(Debug)]
 pub struct CertificateSource(pub Tls);
 
-/// The principal that a client's certificate proves, such as `cert:billing`. Each request of its connection has it as an
-/// extension.
+/// The principal that a client's certificate proves, such as `cert:billing`. Each request of its connection
+/// has it as an extension.
 #[derive(Clone, Debug)]
 pub struct PeerName {
     /// The principal.
@@ -119,8 +119,8 @@ impl ServerTls {
         self.port(PortKind::Internal)
     }
 
-    /// The settings of the port for metrics and health checks. It asks nobody for a certificate, and its connections
-    /// without TLS are not counted.
+    /// The settings of the port for metrics and health checks. It asks nobody for a certificate, and its
+    /// connections without TLS are not counted.
     pub fn metrics_port(&self) -> PortTls {
         self.port(PortKind::Metrics)
     }
@@ -131,7 +131,8 @@ impl ServerTls {
 }
 
 impl PortTls {
-    /// Whether clients may show a certificate to tell who they are. A certificate of an unknown CA then ends the connection.
+    /// Whether clients may show a certificate to tell who they are. A certificate of an unknown CA then ends
+    /// the connection.
     #[must_use]
     pub fn asking_clients(self, asks_clients: bool) -> PortTls {
         PortTls { asks_clients, ..self }
@@ -143,7 +144,8 @@ impl PortTls {
         let len = io.read(&mut first).await?;
         let io = Unread::new(Bytes::copy_from_slice(&first[..len]), io);
         if first[..len] != [TLS_HANDSHAKE] {
-            // Health probes of Kubernetes cannot use TLS. They would hide a client that still has to change to TLS.
+            // Health probes of Kubernetes cannot use TLS. They would hide a client that still has to change
+            // to TLS.
             if len > 0 && self.kind != PortKind::Metrics {
                 self.server.plaintext.fetch_add(1, Ordering::Relaxed);
             }
@@ -160,7 +162,8 @@ impl PortTls {
         match accepted {
             Ok(accepted) => {
                 let is_refused = only_servers && !accepted.is_server;
-                // Connections between servers outlive their certificates, so that replication is not interrupted.
+                // Connections between servers outlive their certificates, so that replication is not
+                // interrupted.
                 let not_after = accepted.not_after.filter(|_| self.kind == PortKind::Public);
                 let peer = accepted.principal.map(|name| PeerName { principal: name.into(), not_after });
                 let refusal = is_refused.then_some(NOT_A_SERVER);

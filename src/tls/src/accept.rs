@@ -25,8 +25,8 @@ pub struct Accepted<T> {
 }
 
 impl Tls {
-    /// Does the handshake of an accepted connection. With `ask`, the peer may show a certificate, and a wrong one
-    /// ends the handshake. An error returns the byte stream, so that it can be closed properly.
+    /// Does the handshake of an accepted connection. With `ask`, the peer may show a certificate, and a wrong
+    /// one ends the handshake. An error returns the byte stream, so that it can be closed properly.
     pub async fn accept<T>(&self, io: T, ask: bool) -> Result<Accepted<T>, (io::Error, T)>
     where
         T: AsyncRead + AsyncWrite + Unpin,
@@ -34,8 +34,8 @@ impl Tls {
         self.handshake(io, |configs| if ask { &configs.asking } else { &configs.silent }).await
     }
 
-    /// Like [`accept`](Self::accept), for a port that serves HTTP/1.1 as well as HTTP/2. The peer is not asked for a
-    /// certificate.
+    /// Like [`accept`](Self::accept), for a port that serves HTTP/1.1 as well as HTTP/2. The peer is not
+    /// asked for a certificate.
     pub async fn accept_http<T>(&self, io: T) -> Result<Accepted<T>, (io::Error, T)>
     where
         T: AsyncRead + AsyncWrite + Unpin,

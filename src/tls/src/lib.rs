@@ -20,6 +20,6 @@ pub use reload::Tls;
 
 pub use tokio_rustls;
 
-/// The most encrypted bytes that wait for the socket. With the 64 KiB of rustls, a large transfer needs four times as
-/// many system calls, and wakes the peer as often. An idle connection has no buffer.
+/// The most encrypted bytes that wait for the socket. With the 64 KiB of rustls, a large transfer needs four
+/// times as many system calls, and wakes the peer as often. An idle connection has no buffer.
 const WRITE_BYTES: usize = 256 << 10;

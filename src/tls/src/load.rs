@@ -34,8 +34,8 @@ const FAR_FUTURE: Duration = Duration::from_secs(253_402_300_800);
 /// The paths of the files, all in PEM format.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
-    /// Certificates of the CAs that others' certificates must be signed by. `None` means the CAs that this machine
-    /// trusts.
+    /// Certificates of the CAs that others' certificates must be signed by. `None` means the CAs that this
+    /// machine trusts.
     pub(crate) ca: Option<PathBuf>,
     /// The own certificate with its intermediate certificates, and its key.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
@@ -137,9 +137,9 @@ impl Files {
         }
     }
 
-    /// Checks that the own certificate is valid now. A server's certificate must also be signed by the CA, and
-    /// be usable for both sides of a connection, because servers connect to each other. Returns the end of its
-    /// validity.
+    /// Checks that the own certificate is valid now. A server's certificate must also be signed by the CA,
+    /// and be usable for both sides of a connection, because servers connect to each other. Returns the end
+    /// of its validity.
     fn check_own(
         &self,
         path: &Path,
@@ -193,8 +193,9 @@ impl Files {
     }
 }
 
-/// Whether the CA has signed this certificate for both sides of a connection, in so many words. Many CAs leave the
-/// usages out of the certificates of clients, so a certificate without them opens no port between servers.
+/// Whether the CA has signed this certificate for both sides of a connection, in so many words. Many CAs
+/// leave the usages out of the certificates of clients, so a certificate without them opens no port between
+/// servers.
 fn is_for_servers(chain: &[CertificateDer<'_>], roots: &RootCertStore, time: UnixTime) -> bool {
     let Some((own, intermediates)) = chain.split_first() else { return false };
     let Ok(own) = EndEntityCert::try_from(own) else { return false };
@@ -220,7 +221,8 @@ fn verify_server(chain: &[CertificateDer<'_>], roots: &RootCertStore, time: Unix
 
 /// The implementation of the ciphers. rustls panics if it must choose between several itself.
 ///
-/// AES with keys of 128 bits comes first: it is secure, and a third faster than with 256 bits, which rustls prefers.
+/// AES with keys of 128 bits comes first: it is secure, and a third faster than with 256 bits, which rustls
+/// prefers.
 fn provider() -> CryptoProvider {
     let mut provider = ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| {

@@ -11,8 +11,8 @@ const AFTER_ALL_DATES: Duration = Duration::from_secs(253_402_300_800);
 /// How SPIFFE ids begin.
 const SPIFFE: &str = "spiffe://";
 
-/// The principal that a certificate proves: its SPIFFE id, or `cert:NAME` with its DNS name. `None` if it has no such name,
-/// or several. Then nobody could tell which one counts.
+/// The principal that a certificate proves: its SPIFFE id, or `cert:NAME` with its DNS name. `None` if it has
+/// no such name, or several. Then nobody could tell which one counts.
 pub fn principal(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let mut uris = certificate.valid_uri_names().filter(|uri| uri.starts_with(SPIFFE));
@@ -27,7 +27,8 @@ pub fn principal(certificate: &CertificateDer<'_>) -> Option<String> {
 /// When a certificate expires, since 1970. `None` if it cannot be read.
 pub(crate) fn not_after(certificate: &CertificateDer<'_>) -> Option<Duration> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
-    // The dates of a certificate cannot be read directly, but the error tells them. They are checked before any signature.
+    // The dates of a certificate cannot be read directly, but the error tells them. They are checked before
+    // any signature.
     let time = UnixTime::since_unix_epoch(AFTER_ALL_DATES);
     match certificate.verify_for_usage(&[], &[], &[], time, KeyUsage::client_auth(), None, None).err()? {
         Error::CertExpired { not_after, .. } => Some(Duration::from_secs(not_after.as_secs())),

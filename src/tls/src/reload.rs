@@ -55,8 +55,8 @@ impl Tls {
         Tls::of_client(Some(ca_file.into()), Some((cert_file.into(), key_file.into())))
     }
 
-    /// For clients of any server. Without a `ca_file`, the server's certificate must be signed by a CA that this
-    /// machine trusts. `identity` contains the files with the own certificate and its key.
+    /// For clients of any server. Without a `ca_file`, the server's certificate must be signed by a CA that
+    /// this machine trusts. `identity` contains the files with the own certificate and its key.
     pub fn of_client(
         ca_file: Option<PathBuf>,
         identity: Option<(PathBuf, PathBuf)>,

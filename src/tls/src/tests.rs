@@ -86,8 +86,8 @@ impl Folder {
     }
 }
 
-/// Connects `client` to `server`, and sends one byte in each direction. With `only_servers`, fails if the client
-/// does not show the certificate of a server.
+/// Connects `client` to `server`, and sends one byte in each direction. With `only_servers`, fails if the
+/// client does not show the certificate of a server.
 async fn talk(client: &Tls, server: &Tls, address: &str, only_servers: bool) -> io::Result<()> {
     let server = server.clone();
     let serve = |io: DuplexStream| async move {
@@ -166,7 +166,8 @@ async fn s14_replaced_files_are_used_if_they_fit_together() {
         "certificates contain whole seconds"
     );
 
-    // Bug s14: a session was resumed under another CA. The client accepts both CAs, and has a session from before the change. Its own certificate is of the old CA.
+    // Bug s14: a session was resumed under another CA. The client accepts both CAs, and has a session from
+    // before the change. Its own certificate is of the old CA.
     of_old.write("ca", &format!("{}{}", old.pem, new.pem));
     old_client.check_now();
     talk(&old_client, &server, "broker-1:9392", false).await.unwrap();

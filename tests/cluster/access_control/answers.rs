@@ -8,7 +8,8 @@ use thalweg_proto::{ApiError, v1};
 use tokio::runtime::Runtime;
 use tonic::Code;
 
-/// The names of two topics, two groups and two transactional ids. The user `viewer` may describe only `shown`.
+/// The names of two topics, two groups and two transactional ids. The user `viewer` may describe only
+/// `shown`.
 const BOTH: [&str; 2] = ["hidden", "shown"];
 const SHOWN: [&str; 1] = ["shown"];
 

@@ -92,7 +92,8 @@ impl Frames {
         Ok(())
     }
 
-    /// Sends the frames, and waits for the end of a call. Returns whether the answer has a message. A refusal has none.
+    /// Sends the frames, and waits for the end of a call. Returns whether the answer has a message. A refusal
+    /// has none.
     pub async fn is_answered(&mut self, stream: u32) -> bool {
         self.send().await.unwrap();
         loop {

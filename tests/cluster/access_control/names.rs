@@ -35,8 +35,8 @@ async fn note_calls(connection: impl AsyncRead + AsyncWrite + Unpin, received: R
     drop(http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(connection), refuse).await);
 }
 
-/// Runs a command with a token against a server on 127.0.0.1 that shows this certificate, and also accepts calls without
-/// TLS. Returns what the server has received.
+/// Runs a command with a token against a server on 127.0.0.1 that shows this certificate, and also accepts
+/// calls without TLS. Returns what the server has received.
 fn call_server_with(
     files: &Certificates,
     (certificate, key): (Certificate, KeyPair),

@@ -36,8 +36,8 @@ fn s12_reset_calls_count_in_the_quota_and_others_are_served() {
         })
     };
 
-    // Calls that wait for each other are slowed down, but never refused. So a refusal shows that the reset calls have
-    // counted. On a slow machine, they may be paid for before the next call arrives.
+    // Calls that wait for each other are slowed down, but never refused. So a refusal shows that the reset
+    // calls have counted. On a slow machine, they may be paid for before the next call arrives.
     assert_eq!(call(&greedy).unwrap(), "user:greedy");
     let refused = eventually("reset calls use up the quota", || {
         let _connection = reset_calls(Some(&greedy), 10);

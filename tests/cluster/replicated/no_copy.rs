@@ -1,4 +1,5 @@
-//! Records are damaged, and no replica has a whole copy. No intact record may be lost, and no loss may be silent.
+//! Records are damaged, and no replica has a whole copy. No intact record may be lost, and no loss may be
+//! silent.
 
 use crate::harness::{self, Cluster, Setup, eventually};
 use std::fs;

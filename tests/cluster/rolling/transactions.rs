@@ -7,8 +7,8 @@ use tonic::Code;
 
 const TOPIC: &str = "transactions";
 
-/// All brokers are upgraded, but not the cluster's feature level. A transactional id is refused by every broker,
-/// with an error that names the command that helps.
+/// All brokers are upgraded, but not the cluster's feature level. A transactional id is refused by every
+/// broker, with an error that names the command that helps.
 pub fn are_refused(cluster: &Cluster) {
     run(async {
         for id in cluster.broker_ids() {

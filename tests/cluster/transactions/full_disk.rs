@@ -1,5 +1,5 @@
-//! A partition's disk is full when its transaction is committed. The commit counts, and the partition catches up
-//! when it has space again.
+//! A partition's disk is full when its transaction is committed. The commit counts, and the partition catches
+//! up when it has space again.
 
 use super::observed::metric;
 use crate::harness::{Api, Cluster, Setup, SmallDisk, Transactional, committed_values, within};

@@ -1,5 +1,5 @@
-//! The programs of `examples/` that read a topic and write to two others in transactions. They and the servers are
-//! killed at random. Every result must count exactly once, in order.
+//! The programs of `examples/` that read a topic and write to two others in transactions. They and the
+//! servers are killed at random. Every result must count exactly once, in order.
 //!
 //! | variable | what it does |
 //! |---|---|
@@ -16,7 +16,8 @@ const RESULTS: [&str; 2] = ["invoices", "audit"];
 const PARTITIONS: u32 = 3;
 /// Default of `THALWEG_TRANSACTION_KILLS`.
 const KILLS: u64 = 3;
-/// Maximum time that a killed process is away, in milliseconds. It can return before or after its session expires.
+/// Maximum time that a killed process is away, in milliseconds. It can return before or after its session
+/// expires.
 const GONE_MS: u64 = 12_000;
 /// A wait after which something is wrong.
 const LONG: Duration = Duration::from_secs(60);
@@ -187,7 +188,8 @@ fn survive_kills(command: impl Fn(&Cluster) -> Command) {
     println!("{} records, each processed once; the program ended {} times", sent.acks(), program.ended);
 }
 
-/// Waits until further results are committed. It reads only new records: reading all of them takes longer each time.
+/// Waits until further results are committed. It reads only new records: reading all of them takes longer
+/// each time.
 fn await_progress(cluster: &Cluster, program: &mut Program) {
     let (most, mut seen) = (BETWEEN.to_string(), 0);
     let consume = ["consume", RESULTS[0], "--isolation", "read_committed", "--timeout-ms", "3000"];

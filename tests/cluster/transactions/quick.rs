@@ -9,7 +9,8 @@ const TOPIC: &str = "t";
 const PRODUCERS: i32 = 4;
 const TRANSACTIONS: usize = 500;
 
-/// Readers must get exactly the committed records, including the last one, whose marker no later transaction brings.
+/// Readers must get exactly the committed records, including the last one, whose marker no later transaction
+/// brings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 async fn every_transaction_is_committed_or_aborted_as_its_producer_said() {
     let dev = Dev::start();

@@ -1,5 +1,5 @@
-//! A coordinator is killed while transactions are open. Measures how long `read_committed` readers wait for them. The
-//! figure is only printed. `just transaction-takeover` uses a release build with many transactions.
+//! A coordinator is killed while transactions are open. Measures how long `read_committed` readers wait for
+//! them. The figure is only printed. `just transaction-takeover` uses a release build with many transactions.
 
 use crate::harness::{Cluster, Transactional, committed_values};
 use futures_util::future::join_all;

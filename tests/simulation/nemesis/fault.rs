@@ -90,8 +90,8 @@ pub enum Fault {
         /// The new owner of the shards.
         successor: String,
     },
-    /// A coordinator's messages to one broker are lost, and then it is killed. So its writes to the shards of that broker
-    /// never count, while its markers reach the other brokers.
+    /// A coordinator's messages to one broker are lost, and then it is killed. So its writes to the shards of
+    /// that broker never count, while its markers reach the other brokers.
     LostStateWrites {
         /// The coordinator.
         node: String,
@@ -105,7 +105,8 @@ pub enum Fault {
         /// Free space in bytes.
         left: u64,
     },
-    /// The next sync of a broker's disk fails with EIO, or its next appends do. The process is killed and started again later.
+    /// The next sync of a broker's disk fails with EIO, or its next appends do. The process is killed and
+    /// started again later.
     DiskFails {
         /// The broker.
         node: String,

@@ -1,5 +1,6 @@
-//! A guest whose rights to read and write are given and taken away. No broker may let it read or write after the broker's
-//! own metadata forbids it, or refuse it while the metadata allows it. Its open streams must end within a second.
+//! A guest whose rights to read and write are given and taken away. No broker may let it read or write after
+//! the broker's own metadata forbids it, or refuse it while the metadata allows it. Its open streams must end
+//! within a second.
 
 use super::connect;
 use crate::checker::{Anomaly, Kind};
@@ -20,8 +21,8 @@ use tonic::{Status, Streaming};
 
 const GUEST: &str = "user:guest";
 const TOPIC: &str = TOPICS[0].name;
-/// The topic to which the guest writes. It does not exist, so the records of the checker stay as they are. Only a caller
-/// with the right learns that.
+/// The topic to which the guest writes. It does not exist, so the records of the checker stay as they are.
+/// Only a caller with the right learns that.
 const MISSING_TOPIC: &str = "missing";
 /// Time limit of a call.
 const CALL: Duration = Duration::from_secs(2);
@@ -126,8 +127,8 @@ impl Guest<'_> {
             return;
         };
         sleep(ENDS_WITHIN).await;
-        // The network may delay the end of the stream, but not beyond later answers on the same connection. The first
-        // call may have waited for a frozen broker.
+        // The network may delay the end of the stream, but not beyond later answers on the same connection.
+        // The first call may have waited for a frozen broker.
         if !self.read().await || !self.read().await || known(self.broker, self.token_id) != Some(before) {
             return;
         }
@@ -138,7 +139,8 @@ impl Guest<'_> {
         }
     }
 
-    /// Compares an answer with what the broker knew. The answer tells nothing if the rules have changed meanwhile.
+    /// Compares an answer with what the broker knew. The answer tells nothing if the rules have changed
+    /// meanwhile.
     fn judge(&self, before: Option<Known>, is_allowed: bool, is_refused: bool, forbidden: Kind) {
         let Some(before) = before.filter(|_| before == known(self.broker, self.token_id)) else { return };
         if is_allowed && !before.has_rights {

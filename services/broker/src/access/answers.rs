@@ -57,8 +57,8 @@ impl FilteredAnswer for v1::DescribeClusterResponse {
     }
 }
 
-/// Removes topics that the caller may not see. Those that the request has named get the same error, whether or not they
-/// exist.
+/// Removes topics that the caller may not see. Those that the request has named get the same error, whether
+/// or not they exist.
 fn filter_topics(access: &Access, topics: &mut Vec<v1::DescribeTopicResult>, are_named: bool) {
     if matches!(access, Access::Unlimited) {
         return;
@@ -67,7 +67,8 @@ fn filter_topics(access: &Access, topics: &mut Vec<v1::DescribeTopicResult>, are
         topics.retain(|topic| may_describe(access, &topic.name));
         return;
     }
-    // A name that no topic can have gets the same answer from everyone. Clients name one to ask for the brokers alone.
+    // A name that no topic can have gets the same answer from everyone. Clients name one to ask for the
+    // brokers alone.
     for topic in topics.iter_mut().filter(|topic| TopicName::new(&topic.name).is_ok()) {
         if let Err(error) = access.check(Describe, Resource::topic(&topic.name)) {
             (topic.topic, topic.error) = (None, Some(error.to_proto()));
@@ -183,10 +184,11 @@ impl FilteredAnswer for v1::SubscribeResponse {
     }
 }
 
-/// Checks the topic of records that a group member gets. The coordinator assigns no partitions that the member may not
-/// read, but it learns of changed rules a little later or earlier than this broker.
+/// Checks the topic of records that a group member gets. The coordinator assigns no partitions that the
+/// member may not read, but it learns of changed rules a little later or earlier than this broker.
 ///
-/// Errors: `ACCESS_CHANGED`. The client tries again, and by then the coordinator has assigned other partitions.
+/// Errors: `ACCESS_CHANGED`. The client tries again, and by then the coordinator has assigned other
+/// partitions.
 fn check_delivery(access: &Access, topic: &str) -> Result<(), ApiError> {
     access.check(Read, Resource::topic(topic)).map_err(|error| match error.code {
         ErrorCode::PermissionDenied => {

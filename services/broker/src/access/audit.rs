@@ -1,5 +1,5 @@
-//! The audit log: who logged in, who read, wrote and changed the cluster, and who was refused. Its lines have the target
-//! `thalweg_audit`.
+//! The audit log: who logged in, who read, wrote and changed the cluster, and who was refused. Its lines have
+//! the target `thalweg_audit`.
 
 use super::request_text::shorten;
 use std::collections::HashMap;
@@ -132,8 +132,8 @@ impl Audit {
         }
     }
 
-    /// Logs a login with a password. `user` is `None` if there is no such user: people sometimes type their password in
-    /// the place of the name.
+    /// Logs a login with a password. `user` is `None` if there is no such user: people sometimes type their
+    /// password in the place of the name.
     pub fn login(&self, user: Option<&Principal>, address: Option<IpAddr>, outcome: Result<(), &ApiError>) {
         let (principal, address) = (name(user), text(address));
         let Err(error) = outcome else {
@@ -173,8 +173,8 @@ impl Audit {
         }
     }
 
-    /// Logs the counts of events that have stopped, so that no further line would tell them. Runs until `stopped`,
-    /// and then logs all counts.
+    /// Logs the counts of events that have stopped, so that no further line would tell them. Runs until
+    /// `stopped`, and then logs all counts.
     pub async fn log_counts(&self, stopped: &Shutdown) {
         loop {
             tokio::select! {
@@ -240,8 +240,8 @@ impl Events {
         Some(Repeats { event, repeated: 0, dropped: std::mem::take(&mut recent.dropped) })
     }
 
-    /// Forgets the old events. Returns the numbers and counts of those that were repeated since their last line, and the
-    /// count of dropped events.
+    /// Forgets the old events. Returns the numbers and counts of those that were repeated since their last
+    /// line, and the count of dropped events.
     fn take_counts(&self, now: Instant) -> (Vec<(u64, u64)>, u64) {
         let mut recent = self.recent();
         let old = recent.kinds.extract_if(|_, known| known.is_old(now));

@@ -234,8 +234,8 @@ impl AccessControl {
         Ok(Some(credential))
     }
 
-    /// The token of this cluster that a caller presents, if it is valid. A wrong secret takes as long as an unknown token, so
-    /// nobody learns which tokens exist.
+    /// The token of this cluster that a caller presents, if it is valid. A wrong secret takes as long as an
+    /// unknown token, so nobody learns which tokens exist.
     async fn valid_token(&self, presented: &str, hash: SecretHash) -> Option<Arc<Token>> {
         let id = token_id(presented)?;
         let find = || {

@@ -26,7 +26,8 @@ pub struct AccessConfig {
     pub mode: AccessMode,
     /// Callers who may do everything, whatever the rules say.
     pub super_users: Vec<Principal>,
-    /// The administrator's token. Whoever sends it is the super user `user:admin`. It works without any metadata.
+    /// The administrator's token. Whoever sends it is the super user `user:admin`. It works without any
+    /// metadata.
     pub admin_token: Option<SecretHash>,
     /// Whose tokens are accepted too, such as those of Kubernetes.
     pub oidc: Option<Arc<Provider>>,

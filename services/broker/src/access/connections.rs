@@ -12,8 +12,8 @@ pub struct Connections(Mutex<OpenConnections>);
 
 #[derive(Debug, Default)]
 struct OpenConnections {
-    /// By the address of the value that the requests of a connection share. The address is not used again as long as the entry
-    /// exists.
+    /// By the address of the value that the requests of a connection share. The address is not used again as
+    /// long as the entry exists.
     connections: HashMap<usize, Weak<()>>,
     /// The entries that were left by the last cleanup.
     open: usize,

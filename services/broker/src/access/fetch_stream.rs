@@ -1,5 +1,5 @@
-//! Checks the partitions that a client assigns to a FetchStream. A partition that it may not read gets an error, and
-//! the others are read.
+//! Checks the partitions that a client assigns to a FetchStream. A partition that it may not read gets an
+//! error, and the others are read.
 
 use super::rights::Access;
 use futures_util::future::Either;

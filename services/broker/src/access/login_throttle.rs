@@ -17,9 +17,10 @@ const MEMORY: Duration = Duration::from_secs(15 * 60);
 /// The number of counters.
 const SLOTS: usize = 16_384;
 
-/// Counts failed logins of a user from one address, so that a forgotten program with an old password does not lock its user
-/// out elsewhere. All share a fixed number of counters, which a hash of name and address selects. So the memory is bounded,
-/// and nobody can push out the counter of another user with many names. The hash is random for each broker.
+/// Counts failed logins of a user from one address, so that a forgotten program with an old password does not
+/// lock its user out elsewhere. All share a fixed number of counters, which a hash of name and address
+/// selects. So the memory is bounded, and nobody can push out the counter of another user with many names.
+/// The hash is random for each broker.
 #[derive(Debug)]
 pub struct LoginThrottle<S = RandomState> {
     slots: Mutex<Vec<Slot>>,
@@ -46,8 +47,8 @@ impl<S: BuildHasher> LoginThrottle<S> {
         LoginThrottle { slots: Mutex::new(vec![Slot::default(); SLOTS]), hasher }
     }
 
-    /// Counts a login as failed until [`succeeded`](Self::succeeded), so that many at the same time are no way around the
-    /// limit. If the user has to wait, returns for how long, and counts nothing.
+    /// Counts a login as failed until [`succeeded`](Self::succeeded), so that many at the same time are no
+    /// way around the limit. If the user has to wait, returns for how long, and counts nothing.
     pub fn begin(&self, user: &Principal, from: Option<IpAddr>, now: Instant) -> Result<(), Duration> {
         self.with_slot(user, from, |slot| {
             let since = slot.last.map_or(MEMORY, |last| now.saturating_duration_since(last));

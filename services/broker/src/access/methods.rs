@@ -38,8 +38,8 @@ impl Method {
         matches!(self, Method::Poll | Method::Heartbeat)
     }
 
-    /// Whether the broker can end the call when the caller loses its rights. The answer to a single request tells what
-    /// the broker has done, so it is never replaced.
+    /// Whether the broker can end the call when the caller loses its rights. The answer to a single request
+    /// tells what the broker has done, so it is never replaced.
     pub fn is_stream(self) -> bool {
         matches!(self, Method::Upload | Method::Download)
     }

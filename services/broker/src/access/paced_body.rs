@@ -20,8 +20,8 @@ pub struct PacedBody {
     /// `None`: the caller has no quota, because the broker does not know it.
     throttle: Option<Throttle>,
     what: Use,
-    /// Whether to wait between messages. Within a message there is no wait: half a message takes memory that all callers
-    /// share.
+    /// Whether to wait between messages. Within a message there is no wait: half a message takes memory that
+    /// all callers share.
     waits: bool,
     pause: Option<Pin<Box<Sleep>>>,
     message: Message,
@@ -38,7 +38,8 @@ struct Message {
 }
 
 impl Message {
-    /// Takes data up to the end of the current message, and returns how much that is. `None` if the message goes on.
+    /// Takes data up to the end of the current message, and returns how much that is. `None` if the message
+    /// goes on.
     fn take(&mut self, data: &[u8]) -> Option<usize> {
         let head = (HEAD - self.head.len()).min(data.len());
         self.head.extend_from_slice(&data[..head]);

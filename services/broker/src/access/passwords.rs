@@ -13,7 +13,8 @@ use thalweg_proto::ApiError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// How many passwords are hashed at the same time. Each hash takes 19 MiB of memory, and a processor for some 20 ms.
+/// How many passwords are hashed at the same time. Each hash takes 19 MiB of memory, and a processor for some
+/// 20 ms.
 const MAX_RUNNING: usize = 2;
 /// How many callers may wait for a hash, including the running ones. Further ones are refused at once.
 const MAX_CALLERS: usize = 34;
@@ -79,8 +80,8 @@ impl Passwords {
         Ok(PasswordHash { salt, hash: self.run(password, salt).await? })
     }
 
-    /// Checks the password of a user who logs in from an address. `known` is `None` if there is no such user: the check then takes the same time and
-    /// fails with the same error as with a wrong password.
+    /// Checks the password of a user who logs in from an address. `known` is `None` if there is no such user:
+    /// the check then takes the same time and fails with the same error as with a wrong password.
     ///
     /// Errors: `UNAUTHENTICATED`, `THROTTLED` (also after many failures of this user from there).
     pub async fn check(

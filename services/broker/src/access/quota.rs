@@ -17,7 +17,8 @@ use tokio::time::Instant;
 const SAVED: Duration = Duration::from_secs(1);
 /// A call that would have to wait longer is refused, and a poll gets no records.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// Polls and heartbeats wait no longer than this, and are never refused: the member would lose its partitions.
+/// Polls and heartbeats wait no longer than this, and are never refused: the member would lose its
+/// partitions.
 const LONGEST_MEMBER_WAIT: Duration = Duration::from_secs(3);
 /// From this number of callers on, those without open calls are forgotten.
 const MANY_CALLERS: usize = 1_000;
@@ -157,8 +158,8 @@ impl Throttle {
         self.charge(what, 0).is_some_and(|until| until > Instant::now() + LONGEST_WAIT)
     }
 
-    /// Counts a call, and waits until it may begin. A single write or read also waits until the bytes of earlier ones are
-    /// paid for. Heartbeats and other small calls never wait for that.
+    /// Counts a call, and waits until it may begin. A single write or read also waits until the bytes of
+    /// earlier ones are paid for. Heartbeats and other small calls never wait for that.
     ///
     /// Errors: `THROTTLED` if it would have to wait for too long, or comes on one connection too many.
     pub async fn begin_call(
@@ -189,7 +190,8 @@ impl Throttle {
             }
             latest = latest.max(Some(until.min(now + LONGEST_MEMBER_WAIT)));
         }
-        // Heartbeats and polls are never refused. If those above the quota counted, their debt would grow without end.
+        // Heartbeats and polls are never refused. If those above the quota counted, their debt would grow
+        // without end.
         if self.usage.wait_until(Use::Calls, now).is_none_or(|until| until - now <= LONGEST_MEMBER_WAIT) {
             self.charge(Use::Calls, 1);
         }

@@ -1,7 +1,7 @@
 //! The rights that each request needs. A service does not compile if one of its requests has no entry here.
 //!
-//! Everything is checked before anything is looked up, so a refusal does not tell whether a resource exists. A request
-//! that names several resources needs the right on all of them.
+//! Everything is checked before anything is looked up, so a refusal does not tell whether a resource exists.
+//! A request that names several resources needs the right on all of them.
 
 use super::Access;
 use thalweg_core::access::Operation::{
@@ -205,8 +205,8 @@ fn member(access: &Access, options: Option<&v1::MemberOptions>) -> Result<(), Ap
     subscription(access, options.subscription.as_ref())
 }
 
-/// Checks the topics that a member names. The coordinator leaves out those that match its pattern and that it may not
-/// read.
+/// Checks the topics that a member names. The coordinator leaves out those that match its pattern and that it
+/// may not read.
 fn subscription(access: &Access, wanted: Option<&v1::GroupSubscription>) -> Result<(), ApiError> {
     wanted.map_or(Ok(()), |wanted| topics(access, Read, &wanted.topics))
 }

@@ -52,16 +52,16 @@ struct UsedRights {
 }
 
 impl Access {
-    /// The rights that the authentication has added to a request. On the port for other servers there are none
-    /// to add.
+    /// The rights that the authentication has added to a request. On the port for other servers there are
+    /// none to add.
     pub fn of(extensions: &Extensions) -> Access {
         extensions.get::<Access>().cloned().unwrap_or(Access::Unlimited)
     }
 
     /// Checks that the caller may do this. The answer does not depend on whether the resource exists.
     ///
-    /// Errors: `PERMISSION_DENIED`, `ACCESS_CHANGED` (the credential has ended since the call began), `INVALID_REQUEST`
-    /// (the name is too long).
+    /// Errors: `PERMISSION_DENIED`, `ACCESS_CHANGED` (the credential has ended since the call began),
+    /// `INVALID_REQUEST` (the name is too long).
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         match self {
             Access::Unlimited => Ok(()),
@@ -143,7 +143,8 @@ impl Access {
         throttle.is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
     }
 
-    /// Waits until the call must end, because the caller has lost its credential or a right that the call uses.
+    /// Waits until the call must end, because the caller has lost its credential or a right that the call
+    /// uses.
     pub async fn lost(self) -> ApiError {
         let Access::Limited(limited) = self else { return std::future::pending().await };
         let mut changes = limited.control.watch();
@@ -166,8 +167,8 @@ impl Access {
     }
 }
 
-/// A call that changes the cluster. It is noted in the audit log when this is dropped, also if the client has gone away and
-/// nobody waits for the outcome.
+/// A call that changes the cluster. It is noted in the audit log when this is dropped, also if the client has
+/// gone away and nobody waits for the outcome.
 pub struct Change {
     caller: Arc<Limited>,
     method: &'static str,
@@ -283,8 +284,8 @@ impl Limited {
     }
 
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
-        // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right of the older
-        // ones would count as checked with them.
+        // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right
+        // of the older ones would count as checked with them.
         let mut used = self.used();
         self.control.with_image(|image| {
             // A credential expires without a change of the version.
@@ -340,8 +341,8 @@ impl Limited {
         self.credential.as_ref().is_some_and(|credential| credential.has_expired(&self.control))
     }
 
-    /// The error if the credential has ended since the call began. The client may have a new credential already, so it
-    /// can retry. If it has none, its next call is refused.
+    /// The error if the credential has ended since the call began. The client may have a new credential
+    /// already, so it can retry. If it has none, its next call is refused.
     fn invalid_credential(&self, image: &AccessImage) -> Option<ApiError> {
         let token = self.credential.as_ref()?.token.as_ref();
         let is_known = token

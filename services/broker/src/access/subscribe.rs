@@ -8,7 +8,8 @@ use futures_util::{Stream, StreamExt};
 use thalweg_proto::v1;
 use tonic::Status;
 
-/// Serves a stream with `serve`. The stream ends with an error when the member sends a command that it may not send.
+/// Serves a stream with `serve`. The stream ends with an error when the member sends a command that it may
+/// not send.
 pub fn check_member<S, A, F>(
     access: Access,
     inbound: S,

@@ -126,8 +126,8 @@ impl ControllerLink {
             .await
     }
 
-    /// Creates the internal topic for transactions if it does not exist. Returns a version of the metadata that has
-    /// the topic.
+    /// Creates the internal topic for transactions if it does not exist. Returns a version of the metadata
+    /// that has the topic.
     pub async fn create_transactions_topic(&self, within: Duration) -> Result<MetadataVersion, ApiError> {
         let answer = self
             .controllers()

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 /// The pause before a failed change is requested again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The periodic round checks this many partitions at a time, and then pauses, so that requests do not wait for it.
+/// The periodic round checks this many partitions at a time, and then pauses, so that requests do not wait
+/// for it.
 const CHECKED_AT_ONCE: usize = 256;
 /// The pause between two parts of a round.
 const ROUND_PAUSE: Duration = Duration::from_millis(1);

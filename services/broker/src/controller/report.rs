@@ -63,7 +63,8 @@ pub struct Reporter {
     checked_at: Option<Instant>,
     /// The partitions whose set-aside data is reported as a problem.
     reported_set_aside: BTreeSet<String>,
-    /// Whether the controllers may have a report that lists set-aside data. They keep it until the next report.
+    /// Whether the controllers may have a report that lists set-aside data. They keep it until the next
+    /// report.
     may_be_listed: bool,
 }
 

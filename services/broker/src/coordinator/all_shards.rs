@@ -14,9 +14,10 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 
-/// Asks every coordinator about the shards of `topic` that it serves. `call` builds the call for some shards, and
-/// `items` takes the list out of its reply. The result has the items of all shards, in no order, or the call
-/// fails. If a shard moves meanwhile, its items can be there twice. Keep the charge as long as the items.
+/// Asks every coordinator about the shards of `topic` that it serves. `call` builds the call for some shards,
+/// and `items` takes the list out of its reply. The result has the items of all shards, in no order, or the
+/// call fails. If a shard moves meanwhile, its items can be there twice. Keep the charge as long as the
+/// items.
 ///
 /// Errors: `COORDINATOR_NOT_AVAILABLE`, and those of the coordinators.
 pub async fn list<T>(

@@ -36,8 +36,8 @@ pub struct Caller {
     pub access: Access,
     /// The time by which the answer must leave, if the call has a deadline.
     pub deadline: Option<Instant>,
-    /// How long a call may take if its deadline is not earlier. Does not include the time for which a heartbeat
-    /// is held.
+    /// How long a call may take if its deadline is not earlier. Does not include the time for which a
+    /// heartbeat is held.
     pub timeout: Duration,
 }
 

@@ -14,9 +14,10 @@ const MAX_NAMES: usize = 1_000;
 /// The most bytes that the results of one call may take together. A single result is always allowed.
 const MAX_BYTES: usize = 64 << 20;
 
-/// Calls `act` for each name, several at the same time. The results keep the order of the request, and duplicate
-/// names count once. `failed` makes a result from an error. If there is exactly one name, its error is the error of
-/// the call. `field` is the field of the request with the names. Keep the charge as long as the results.
+/// Calls `act` for each name, several at the same time. The results keep the order of the request, and
+/// duplicate names count once. `failed` makes a result from an error. If there is exactly one name, its error
+/// is the error of the call. `field` is the field of the request with the names. Keep the charge as long as
+/// the results.
 pub async fn for_each<T, F>(
     node: &Node,
     field: &'static str,

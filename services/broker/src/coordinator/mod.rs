@@ -1,8 +1,8 @@
 //! Calls to coordinators on behalf of clients.
 //!
-//! Each partition of `__consumer_offsets` and of `__transaction_state` is a shard, which one coordinator serves.
-//! A call about a group or a transactional id goes to the coordinator of its shard. If that coordinator refuses
-//! because another one has taken over, the call is repeated.
+//! Each partition of `__consumer_offsets` and of `__transaction_state` is a shard, which one coordinator
+//! serves. A call about a group or a transactional id goes to the coordinator of its shard. If that
+//! coordinator refuses because another one has taken over, the call is repeated.
 //!
 //! ```text
 //!   group, transaction ─► call (finds the shard, retries) ─► streams: one stream to each coordinator

@@ -72,8 +72,8 @@ struct CoordinatorStream {
 /// One attempt at a call.
 #[derive(Debug)]
 pub struct Attempt {
-    /// The shard, if the call is about a single one. The attempt fails when the shard's lease moves to another
-    /// coordinator.
+    /// The shard, if the call is about a single one. The attempt fails when the shard's lease moves to
+    /// another coordinator.
     pub shard: Option<TopicPartition>,
     /// The client's address.
     pub client_host: Arc<str>,

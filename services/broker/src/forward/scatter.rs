@@ -94,7 +94,8 @@ pub(super) fn local_failure(error: ApiError) -> Failure {
     if can_retry(&error) { Failure::NotDone(error) } else { Failure::Rejected(error) }
 }
 
-/// Whether to forward a request for so many partitions. The local handler reports what is wrong with an invalid one.
+/// Whether to forward a request for so many partitions. The local handler reports what is wrong with an
+/// invalid one.
 pub(super) fn is_forwarded(routing: i32, partitions: usize, most: usize) -> bool {
     let any = v1::Routing::try_from(routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
     any && (1..=most).contains(&partitions)

@@ -1,8 +1,8 @@
 //! Calls about one group, to the coordinator that serves it.
 //!
-//! Heartbeats, reads and commits may be repeated if nobody knows whether they were executed. Commits set offsets,
-//! and the same caller has no later commit under way. Deletions may not be repeated: the group may have been
-//! created again, and the call was meant for the old one.
+//! Heartbeats, reads and commits may be repeated if nobody knows whether they were executed. Commits set
+//! offsets, and the same caller has no later commit under way. Deletions may not be repeated: the group may
+//! have been created again, and the call was meant for the old one.
 
 use crate::byte_budget::Charge;
 use crate::coordinator::call::{ask, attempt};

@@ -100,8 +100,8 @@ impl CommitKind<'_> {
     }
 }
 
-/// Serves CommitOffsets and AddOffsets. If the request names exactly one partition, its error is the error of the
-/// call. Keep the charge as long as the answer.
+/// Serves CommitOffsets and AddOffsets. If the request names exactly one partition, its error is the error of
+/// the call. Keep the charge as long as the answer.
 pub async fn commit(
     node: &Node,
     caller: &Caller,

@@ -1,5 +1,5 @@
-//! `AccessService`: tokens, users, access rules, roles and quotas. Changes go to the controllers, and are answered when this broker has
-//! applied them.
+//! `AccessService`: tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
+//! answered when this broker has applied them.
 
 use super::deadline;
 use crate::access::{Access, SecretHash};
@@ -57,7 +57,8 @@ impl AccessHandler {
         Ok(User { principal, password, changed: self.0.engine.clock.now() })
     }
 
-    /// Whether a user exists with this password. Then a call to create it was repeated, because its answer was lost.
+    /// Whether a user exists with this password. Then a call to create it was repeated, because its answer
+    /// was lost.
     async fn has_password(&self, user: &Principal, password: String) -> bool {
         self.0.wait_for_current_metadata().await;
         let Some(known) = self.image().user(user.as_str()).map(|user| user.password.clone()) else {

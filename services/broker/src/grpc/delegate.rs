@@ -1,11 +1,11 @@
 //! [`delegate!`]: implements a generated service trait without `#[async_trait]`.
 //!
-//! The methods of these traits have lifetime bounds. Under such bounds, the compiler does not cache its proofs
-//! that a future is `Send`, and checks all types of the broker again and again (ADR 24). So each future is
-//! boxed in a function without bounds.
+//! The methods of these traits have lifetime bounds. Under such bounds, the compiler does not cache its
+//! proofs that a future is `Send`, and checks all types of the broker again and again (ADR 24). So each
+//! future is boxed in a function without bounds.
 
-/// Defines methods of a service trait for `$Handler`. Each calls the handler's own `async fn` of the same name.
-/// With `$Handler => $macro:`, each awaits `$macro!(handler.method(request))` instead.
+/// Defines methods of a service trait for `$Handler`. Each calls the handler's own `async fn` of the same
+/// name. With `$Handler => $macro:`, each awaits `$macro!(handler.method(request))` instead.
 macro_rules! delegate {
     (@call [] $handler:ident.$method:ident($request:ident)) => { $handler.$method($request) };
     (@call [$with:ident] $($call:tt)+) => { $with!($($call)+) };

@@ -1,4 +1,5 @@
-//! `GroupLogService`: lets coordinators append to the partitions of `__consumer_offsets` and `__transaction_state`.
+//! `GroupLogService`: lets coordinators append to the partitions of `__consumer_offsets` and
+//! `__transaction_state`.
 
 use super::delegate::delegate;
 use super::messages::Messages;

@@ -7,8 +7,9 @@
 //! ```
 //! While a message waits for room, the broker does not read it, and HTTP/2 flow control stops the sender. If
 //! there is still no room after [`ROOM_TIMEOUT`], the message is refused with `THROTTLED`. So a peer that
-//! sends slowly, or stops in the middle of a message, cannot block others. The message that has waited longest is
-//! read to its end without room. So large messages that fill the budget together do not wait for each other.
+//! sends slowly, or stops in the middle of a message, cannot block others. The message that has waited
+//! longest is read to its end without room. So large messages that fill the budget together do not wait for
+//! each other.
 
 use crate::byte_budget::{ByteBudget, Charge};
 use futures_util::future::BoxFuture;

@@ -118,7 +118,8 @@ impl LoginHandler {
     }
 }
 
-/// The replacement of a password. It is noted in the audit log when this is dropped, also if the client has gone away.
+/// The replacement of a password. It is noted in the audit log when this is dropped, also if the client has
+/// gone away.
 struct NotedChange<'a> {
     access: &'a AccessControl,
     user: &'a Principal,

@@ -103,8 +103,8 @@ impl<T> Messages<T> {
             let wanted =
                 if received >= length / PART_BEFORE_GROWTH { length } else { length.min(MAX_INITIAL_BUFFER) };
             if self.buffer.capacity() < wanted {
-                // An empty buffer is kept, so that `reserve` reuses the memory of the last message. Otherwise copy by
-                // hand: `reserve` would also copy the unused capacity.
+                // An empty buffer is kept, so that `reserve` reuses the memory of the last message. Otherwise
+                // copy by hand: `reserve` would also copy the unused capacity.
                 let arrived =
                     if self.buffer.is_empty() { BytesMut::new() } else { std::mem::take(&mut self.buffer) };
                 self.buffer.reserve(wanted);

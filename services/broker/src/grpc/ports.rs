@@ -1,7 +1,8 @@
 //! Builds the servers of the public and the internal port from the services.
 //!
-//! A service is compiled with the function that adds it. The `#[inline]` functions are compiled in the binary,
-//! which the everyday build does not optimise (ADR 24). They add only services through which no records pass.
+//! A service is compiled with the function that adds it. The `#[inline]` functions are compiled in the
+//! binary, which the everyday build does not optimise (ADR 24). They add only services through which no
+//! records pass.
 
 use super::guarded::Guarded;
 use super::receive_budget::ReceiveBudget;
@@ -79,8 +80,8 @@ impl Limits<'_> {
     }
 }
 
-/// The services of the internal port, with health: replication, the coordinators' writes, and calls that other
-/// brokers forward.
+/// The services of the internal port, with health: replication, the coordinators' writes, and calls that
+/// other brokers forward.
 #[inline]
 pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let budget = Arc::clone(&node.half_received_internal);

@@ -34,7 +34,8 @@ pub(super) struct OpenTransactions {
 }
 
 impl OpenTransactions {
-    /// Adds a partition. Returns `None` if this broker does not lead it, or if no transaction holds its readers back.
+    /// Adds a partition. Returns `None` if this broker does not lead it, or if no transaction holds its
+    /// readers back.
     pub(super) fn of(partition: &Partition, now: Timestamp) -> Option<OpenTransactions> {
         let log = partition.log();
         let undecided = log.high_watermark().get() - log.last_stable_offset().get();

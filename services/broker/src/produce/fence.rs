@@ -53,8 +53,8 @@ impl Writer {
 
     /// Checks that this writer may make this write.
     ///
-    /// Errors: `PERMISSION_DENIED`; `POLICY_VIOLATION`; `STALE_COORDINATOR_EPOCH` if another coordinator holds the lease
-    /// by now.
+    /// Errors: `PERMISSION_DENIED`; `POLICY_VIOLATION`; `STALE_COORDINATOR_EPOCH` if another coordinator
+    /// holds the lease by now.
     pub fn check(
         &self,
         metadata: &MetadataStore,

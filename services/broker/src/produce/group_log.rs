@@ -1,6 +1,6 @@
-//! Append: one coordinator writes to the partitions of `__consumer_offsets` and `__transaction_state` that this
-//! broker leads, all on one stream. Many small batches that arrive, become durable and are answered at the same time need only one
-//! transport message in each direction.
+//! Append: one coordinator writes to the partitions of `__consumer_offsets` and `__transaction_state` that
+//! this broker leads, all on one stream. Many small batches that arrive, become durable and are answered at
+//! the same time need only one transport message in each direction.
 //!
 //! ```text
 //!   inbound ──► append ──► one queue for each partition ──head is acknowledged──► answers
@@ -248,8 +248,8 @@ impl Appends {
     }
 }
 
-/// The internal topic that a request names, and the key of its partition's queue. The keys of `__transaction_state`
-/// are negative.
+/// The internal topic that a request names, and the key of its partition's queue. The keys of
+/// `__transaction_state` are negative.
 fn queue_of(topic: &str, partition: i32) -> Option<(&'static str, i32)> {
     match topic {
         _ if partition < 0 => None,

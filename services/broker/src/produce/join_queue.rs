@@ -7,8 +7,8 @@
 //!              queue of the partition ─► one call for all waiting partitions ─► joined
 //! ```
 //!
-//! Later requests for the same partition wait behind the first one, so that they are appended in order. Requests
-//! for other partitions do not wait.
+//! Later requests for the same partition wait behind the first one, so that they are appended in order.
+//! Requests for other partitions do not wait.
 
 use super::weight;
 use crate::coordinator::Caller;
@@ -50,8 +50,8 @@ pub struct Waiting {
 /// The end of a call to the coordinator.
 #[derive(Debug)]
 pub enum Answered {
-    /// These partitions have joined the transaction, or the coordinator has refused them. With the markers of the
-    /// previous transaction that were appended.
+    /// These partitions have joined the transaction, or the coordinator has refused them. With the markers of
+    /// the previous transaction that were appended.
     Joined(Transaction, Vec<Key>, Result<EarlyMarkers, ApiError>),
     /// Why the request with this number was refused.
     Explained(u64, ApiError),
@@ -62,7 +62,8 @@ pub enum Answered {
 pub struct JoinQueue {
     // A partition is here as long as the first of its requests waits for a call.
     by_partition: HashMap<Key, VecDeque<Waiting>>,
-    // The partitions of the next call of each transaction, and when the first of their requests must be answered.
+    // The partitions of the next call of each transaction, and when the first of their requests must be
+    // answered.
     next: BTreeMap<Transaction, (Vec<Key>, Instant)>,
     partitions: usize,
     // The size of the first requests of these partitions.
@@ -110,8 +111,8 @@ impl JoinQueue {
 
     /// Whether the next call should not wait for more partitions.
     ///
-    /// A transaction probably has as many partitions as the last one. They should be in one call, because only then does
-    /// the answer bring the markers of the last transaction.
+    /// A transaction probably has as many partitions as the last one. They should be in one call, because
+    /// only then does the answer bring the markers of the last transaction.
     pub fn is_next_call_full(&self) -> bool {
         let is_complete = self.last.as_ref().is_some_and(|(_, partitions)| self.partitions >= *partitions);
         self.partitions >= MAX_PARTITIONS_A_CALL || (is_complete && self.bytes >= LARGE_REQUESTS)
@@ -180,7 +181,8 @@ impl JoinQueue {
         waiting
     }
 
-    /// Puts back a request that was taken. Its partition must join another transaction, and is in the next call.
+    /// Puts back a request that was taken. Its partition must join another transaction, and is in the next
+    /// call.
     pub fn put_back(&mut self, waiting: Waiting) {
         let key = (waiting.request.topic.clone(), waiting.request.partition.unwrap_or(-1));
         let behind = self.by_partition.remove(&key).unwrap_or_default();

@@ -101,8 +101,8 @@ fn compression(number: i32) -> Result<Compression, ApiError> {
     }
 }
 
-/// Whether the client asked for no acknowledgement, and so does not see failures. Transactions need ACKS_ALL, and
-/// a client that asks for less gets the error.
+/// Whether the client asked for no acknowledgement, and so does not see failures. Transactions need ACKS_ALL,
+/// and a client that asks for less gets the error.
 pub fn has_no_answer(request: &v1::ProduceRequest) -> bool {
     request.acks == v1::Acks::None as i32 && request.transactional_id.is_empty()
 }

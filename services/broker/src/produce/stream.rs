@@ -180,7 +180,8 @@ impl ProduceStream {
                 self.slot.acknowledge();
             }
             () = self.timer.as_mut(), if waiting && self.timer_at.is_some() => self.timer_at = None,
-            // If the broker stops meanwhile, the stream ends without the answer, and the client repeats the commit.
+            // If the broker stops meanwhile, the stream ends without the answer, and the client repeats the
+            // commit.
             (answer, may_read_on) = self.commits.answered(), if self.commits.is_running() => {
                 if !may_read_on {
                     self.stage = Stage::Draining(Err(next_is_unread().to_status()));

@@ -1,8 +1,9 @@
 //! Commits of transactions on a ProduceStream.
 //!
-//! The stream knows the transaction's partitions, and the markers of the previous transaction that it has appended.
-//! It tells the coordinator about both. If each transaction begins at once after the last, the coordinator then
-//! sends no markers: each one is replicated together with the first records of the next transaction.
+//! The stream knows the transaction's partitions, and the markers of the previous transaction that it has
+//! appended. It tells the coordinator about both. If each transaction begins at once after the last, the
+//! coordinator then sends no markers: each one is replicated together with the first records of the next
+//! transaction.
 
 use crate::access::{Access, CheckedRequest};
 use crate::coordinator::Caller;
@@ -50,7 +51,8 @@ impl StreamCommits {
         StreamCommits { access, joined: None, answered_at: None, running: None }
     }
 
-    /// Notes that this many partitions have joined a transaction, and the markers that were appended for them.
+    /// Notes that this many partitions have joined a transaction, and the markers that were appended for
+    /// them.
     pub fn joined(&mut self, transaction: &Transaction, partitions: usize, markers: Vec<Write>) {
         self.joined.take_if(|joined| joined.transaction != *transaction);
         let pause = self.answered_at.map(|at| at.elapsed());
@@ -91,7 +93,8 @@ impl StreamCommits {
             (Arc::clone(node), Caller::of_broker(Instant::now() + MAX_WAIT).with_access(&self.access));
         let commit = async move {
             let answer = transaction::end(&node, &caller, request, leader_markers).await;
-            // After any other answer, another transaction or even another producer may have the next higher epoch.
+            // After any other answer, another transaction or even another producer may have the next higher
+            // epoch.
             let is_as_expected = answer.as_ref().is_ok_and(|next| {
                 next.producer_id == producer_id && Some(next.producer_epoch) == producer_epoch.checked_add(1)
             });
@@ -104,8 +107,8 @@ impl StreamCommits {
         Ok(())
     }
 
-    /// The answer to the running commit, and whether the requests behind it may be read. Waits for ever if there is no
-    /// commit. Cancel safe.
+    /// The answer to the running commit, and whether the requests behind it may be read. Waits for ever if
+    /// there is no commit. Cancel safe.
     pub async fn answered(&mut self) -> (v1::ProduceStreamResponse, bool) {
         let Some(running) = &mut self.running else { return std::future::pending().await };
         let answer = running.await;
@@ -149,7 +152,8 @@ pub fn too_early() -> ApiError {
     ApiError::invalid("commit", message)
 }
 
-/// The error that ends a stream if a commit with `next_transaction_follows` has not begun the expected transaction.
+/// The error that ends a stream if a commit with `next_transaction_follows` has not begun the expected
+/// transaction.
 pub fn next_is_unread() -> ApiError {
     let message = "the commit has not begun a transaction with the next higher epoch; the requests behind it were not read";
     ApiError::new(ErrorCode::InvalidTransactionState, message)

@@ -159,9 +159,9 @@ pub fn partition_error(topic: String, partition: i32, tag: u64, error: &ApiError
 /// the followers.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Reads a partition from offset `from`; `None` if there is nothing to read. The result can have no records and
-/// only a higher offset: after the last batch that the reader must not see, and in a long aborted transaction.
-/// `scratch` holds decompressed batches and is reused. Blocks for file I/O.
+/// Reads a partition from offset `from`; `None` if there is nothing to read. The result can have no records
+/// and only a higher offset: after the last batch that the reader must not see, and in a long aborted
+/// transaction. `scratch` holds decompressed batches and is reused. Blocks for file I/O.
 pub fn read(
     partition: &Partition,
     from: Offset,

@@ -119,8 +119,8 @@ impl Reader {
         self.waiter.marked().await;
     }
 
-    /// Reads the next partition that has data or an error; `None` if there is none at the moment. If this broker no
-    /// longer leads the partition, returns that error and stops reading the partition.
+    /// Reads the next partition that has data or an error; `None` if there is none at the moment. If this
+    /// broker no longer leads the partition, returns that error and stops reading the partition.
     pub fn read_next(&mut self, node: &Node, amount: Amount) -> Option<PartitionRead> {
         self.take_marks();
         while let Some(at) = self.ready.pop_front() {

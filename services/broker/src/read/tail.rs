@@ -116,9 +116,9 @@ impl Start {
         match self {
             Start::Latest => Ok(end),
             Start::Earliest => Ok(log.log_start_offset()),
-            // A reader may start at the high watermark and wait there, also if it is behind an open transaction. A
-            // newly elected leader may not know the full high watermark yet, so it accepts offsets up to the end of
-            // its log.
+            // A reader may start at the high watermark and wait there, also if it is behind an open
+            // transaction. A newly elected leader may not know the full high watermark yet, so it accepts
+            // offsets up to the end of its log.
             Start::Offset(offset)
                 if offset < log.log_start_offset()
                     || (offset > high_watermark

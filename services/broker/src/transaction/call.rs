@@ -1,8 +1,8 @@
 //! Calls about one transactional id, to the coordinator that serves it.
 //!
 //! The calls of a producer may be repeated if nobody knows whether they were executed: each transaction has a
-//! producer epoch of its own, by which the coordinator recognises a repeated call. An operator's abort may not be
-//! repeated, because the producer may have begun its next transaction.
+//! producer epoch of its own, by which the coordinator recognises a repeated call. An operator's abort may
+//! not be repeated, because the producer may have begun its next transaction.
 
 use super::{check, shards};
 use crate::byte_budget::Charge;
@@ -32,7 +32,8 @@ pub async fn init_producer(
     }
 }
 
-/// Adds partitions to a transaction. Returns the marker of the previous transaction if the partitions may not have it.
+/// Adds partitions to a transaction. Returns the marker of the previous transaction if the partitions may not
+/// have it.
 pub async fn join(
     node: &Node,
     caller: &Caller,

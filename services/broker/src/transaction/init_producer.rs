@@ -7,7 +7,8 @@ use thalweg_core::ProducerId;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
-/// Serves one call. The coordinator answers when the transaction that the id's last producer left open is aborted.
+/// Serves one call. The coordinator answers when the transaction that the id's last producer left open is
+/// aborted.
 pub async fn init_producer(
     node: &Node,
     caller: &Caller,

@@ -23,12 +23,13 @@ pub struct Transaction {
     pub producer_epoch: ProducerEpoch,
 }
 
-/// Markers of a producer's previous transaction, which a leader has appended before the records of the next one.
+/// Markers of a producer's previous transaction, which a leader has appended before the records of the next
+/// one.
 pub type EarlyMarkers = Vec<(Write, MarkerHold)>;
 
 /// Adds these partitions to the transaction. Returns when that is durable, so that the coordinator ends the
-/// transaction there too. Returns the markers of the previous transaction that it has appended. Keep them until the
-/// records are appended: both are then synced and replicated together.
+/// transaction there too. Returns the markers of the previous transaction that it has appended. Keep them
+/// until the records are appended: both are then synced and replicated together.
 ///
 /// Errors: `CONCURRENT_TRANSACTIONS` if the previous transaction is not complete at the caller's deadline;
 /// `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT` or `TRANSACTION_ABORTED` if the transaction has ended.
@@ -62,7 +63,8 @@ pub async fn join(
             if index % MARKERS_A_TURN == MARKERS_A_TURN - 1 {
                 tokio::task::yield_now().await;
             }
-            // The coordinator writes this marker too. If it cannot be written here, the partition refuses the records.
+            // The coordinator writes this marker too. If it cannot be written here, the partition refuses the
+            // records.
             match markers::write_early(node, topic, partition, &previous) {
                 Ok(write) => written.push(write),
                 Err(error) => {
@@ -79,8 +81,8 @@ pub fn is_ended(error: &ApiError) -> bool {
     matches!(error.code, ErrorCode::InvalidProducerEpoch | ErrorCode::ConcurrentTransactions)
 }
 
-/// The reason why a partition refused a batch of the transaction with `error`. If the transaction has ended, the
-/// partition only knows that the epoch is old. The coordinator knows why the transaction has ended.
+/// The reason why a partition refused a batch of the transaction with `error`. If the transaction has ended,
+/// the partition only knows that the epoch is old. The coordinator knows why the transaction has ended.
 pub async fn explain(
     node: &Node,
     caller: &Caller,

@@ -14,8 +14,8 @@ use thalweg_proto::{ApiError, v1};
 /// The most states that a ListTransactions may name.
 const MAX_STATES: usize = 16;
 
-/// Serves ListTransactions. The answer has the ids of all coordinators, or the call fails. Keep the charge as long
-/// as the answer.
+/// Serves ListTransactions. The answer has the ids of all coordinators, or the call fails. Keep the charge as
+/// long as the answer.
 pub async fn list(
     node: &Node,
     caller: &Caller,
@@ -46,8 +46,8 @@ pub async fn list(
     Ok((v1::ListTransactionsResponse { transactions }, charge))
 }
 
-/// Serves DescribeTransactions. If the request names exactly one id, its error is the error of the call. Keep the
-/// charge as long as the answer.
+/// Serves DescribeTransactions. If the request names exactly one id, its error is the error of the call. Keep
+/// the charge as long as the answer.
 pub async fn describe(
     node: &Node,
     caller: &Caller,

@@ -6,8 +6,9 @@
 //!                                                 commits or drops the pending offsets
 //! ```
 //!
-//! All markers are written at once. The answer does not wait long for the slowest one: the coordinator sends the
-//! markers again that were not acknowledged in time. So one slow partition does not hold up other transactions.
+//! All markers are written at once. The answer does not wait long for the slowest one: the coordinator sends
+//! the markers again that were not acknowledged in time. So one slow partition does not hold up other
+//! transactions.
 
 use super::{call, check};
 use crate::acks::{timed_out, wait_for_acks};
@@ -100,8 +101,8 @@ pub async fn write(
     Ok(internal::WriteMarkersResponse { results: results.into_iter().map(result).collect() })
 }
 
-/// Writes the marker of a producer's last transaction to a partition that this broker leads, without waiting for the
-/// replicas. Drop the hold after the append of the records that follow.
+/// Writes the marker of a producer's last transaction to a partition that this broker leads, without waiting
+/// for the replicas. Drop the hold after the append of the records that follow.
 pub fn write_early(
     node: &Node,
     topic: &str,
@@ -140,8 +141,8 @@ fn append<T>(
     how(&found, &role, marker, now)
 }
 
-/// Waits until all writes are acknowledged. The writes proceed at the same time, so it takes as long as the slowest
-/// one. Returns the error for those that are not acknowledged in time.
+/// Waits until all writes are acknowledged. The writes proceed at the same time, so it takes as long as the
+/// slowest one. Returns the error for those that are not acknowledged in time.
 async fn wait(node: &Node, writes: &[(usize, Outcome, Write)], until: Instant) -> ApiError {
     let acknowledged = async {
         for (_, _, write) in writes {

@@ -1,5 +1,5 @@
-//! Transactions. The coordinator of a transactional id decides; this broker passes the calls on to it, and carries
-//! out what it decides in the partitions that this broker leads.
+//! Transactions. The coordinator of a transactional id decides; this broker passes the calls on to it, and
+//! carries out what it decides in the partitions that this broker leads.
 //!
 //! ```text
 //!   client ─► InitProducer, EndTransaction ───────────────────────► call ─► the id's coordinator

@@ -1,8 +1,8 @@
 //! AddOffsets: commits consumer offsets as a part of a transaction.
 //!
-//! First the group's shard joins the transaction, like a partition with records. Then the group's coordinator stores
-//! the offsets as pending. They become committed offsets when the transaction's commit marker reaches the
-//! shard.
+//! First the group's shard joins the transaction, like a partition with records. Then the group's coordinator
+//! stores the offsets as pending. They become committed offsets when the transaction's commit marker reaches
+//! the shard.
 
 use super::check;
 use super::join::Transaction;
@@ -12,8 +12,8 @@ use crate::group::member::{CommitKind, commit};
 use crate::node::Node;
 use thalweg_proto::{ApiError, v1};
 
-/// Serves one call. If the request names exactly one partition, its error is the error of the call. Keep the charge
-/// as long as the answer.
+/// Serves one call. If the request names exactly one partition, its error is the error of the call. Keep the
+/// charge as long as the answer.
 pub async fn add(
     node: &Node,
     caller: &Caller,

@@ -1,5 +1,5 @@
-//! Transactions in partitions that this broker leads, for administrators: the producers that a partition remembers,
-//! and the abort of a transaction that hangs in one partition.
+//! Transactions in partitions that this broker leads, for administrators: the producers that a partition
+//! remembers, and the abort of a transaction that hangs in one partition.
 
 use super::check;
 use crate::acks::{timed_out, wait_for_acks};
@@ -64,8 +64,8 @@ fn to_proto(producer: ProducerSummary) -> v1::ProducerState {
     }
 }
 
-/// Aborts a transaction in a partition that this broker leads, without its coordinator. Returns when all replicas in
-/// the ISR know it.
+/// Aborts a transaction in a partition that this broker leads, without its coordinator. Returns when all
+/// replicas in the ISR know it.
 pub async fn abort(node: &Node, wanted: &v1::PartitionTransaction, until: Instant) -> Result<(), ApiError> {
     let (producer_id, _) = check::producer(wanted.producer_id, 0)?;
     let partition = node.engine.led_here(&wanted.topic, wanted.partition)?;

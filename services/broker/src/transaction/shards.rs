@@ -1,5 +1,5 @@
-//! The topic `__transaction_state`. Its partitions are the shards of transactional ids. The topic does not exist
-//! before the first transactional id is used.
+//! The topic `__transaction_state`. Its partitions are the shards of transactional ids. The topic does not
+//! exist before the first transactional id is used.
 
 use crate::node::Node;
 use thalweg_core::ErrorCode;

@@ -1,5 +1,5 @@
-//! A fake coordinator without a log. It runs the real state machines from `core`, and fails in the ways that a test
-//! asks for.
+//! A fake coordinator without a log. It runs the real state machines from `core`, and fails in the ways that
+//! a test asks for.
 
 mod transactions;
 
@@ -69,8 +69,8 @@ pub struct Shared {
     /// If above 0, the coordinator never finishes loading. It refuses each call after this many milliseconds,
     /// or at the call's timeout if that is earlier.
     pub loads_ms: AtomicU64,
-    /// For this many commits, leaves and calls of transactional producers, apply the request and then break the stream
-    /// instead of answering.
+    /// For this many commits, leaves and calls of transactional producers, apply the request and then break
+    /// the stream instead of answering.
     pub breaks: AtomicU64,
     /// How many bytes of text to add to each description of a group, and to each offset.
     pub text_bytes: AtomicUsize,

@@ -120,7 +120,8 @@ async fn streamed(
     }
 }
 
-/// Bug s05: a caller set the header that names the caller. On the port for clients, the lease in the header does not count.
+/// Bug s05: a caller set the header that names the caller. On the port for clients, the lease in the header
+/// does not count.
 #[tokio::test]
 async fn s05_only_the_lease_holder_writes_to_an_internal_topic() {
     let (cluster, internal) = with_groups().await;

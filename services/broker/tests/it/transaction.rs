@@ -37,7 +37,8 @@ pub async fn setup() -> Setup {
     Setup { cluster, groups, coordinator }
 }
 
-/// Three brokers and one coordinator. Each broker leads one partition of the topic `t`, which no other broker has.
+/// Three brokers and one coordinator. Each broker leads one partition of the topic `t`, which no other broker
+/// has.
 pub async fn setup_brokers() -> (Brokers, Groups, FakeCoordinator) {
     let brokers = Brokers::start(3).await;
     brokers.controller.upgrade(1);
@@ -167,7 +168,8 @@ pub async fn within<T>(
     answer.map(tonic::Response::into_inner).map_err(|status| api_error(&status))
 }
 
-/// The values that a partition has for readers of this isolation level, up to the end that it has for them now.
+/// The values that a partition has for readers of this isolation level, up to the end that it has for them
+/// now.
 pub async fn values(
     channel: &Channel,
     topic: &str,

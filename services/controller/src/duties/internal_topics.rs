@@ -1,6 +1,6 @@
 //! Creates the internal topics: `__consumer_offsets` once there are a coordinator and enough brokers, and
-//! `__transaction_state` when the first transactional id is used. If the metadata was lost, both are restored from
-//! the brokers' data.
+//! `__transaction_state` when the first transactional id is used. If the metadata was lost, both are restored
+//! from the brokers' data.
 
 use crate::config::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::quorum::{Quorum, no_leader};
@@ -24,7 +24,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// replay all of it.
 const SEGMENT_BYTES: &str = "104857600";
 
-/// Maximum batch size of `__consumer_offsets` in bytes. The record of a group member with all partitions must fit.
+/// Maximum batch size of `__consumer_offsets` in bytes. The record of a group member with all partitions must
+/// fit.
 const MESSAGE_BYTES: &str = "8388608";
 
 /// How long brokers may take to report data that they have set aside, once there are enough brokers.
@@ -36,8 +37,8 @@ struct InternalTopicSpec {
     name: &'static str,
     /// What the topic is for.
     users: &'static str,
-    /// The number of partitions. It cannot change, because it decides to which partition a group or a transactional
-    /// id belongs.
+    /// The number of partitions. It cannot change, because it decides to which partition a group or a
+    /// transactional id belongs.
     partitions: i32,
     /// The replication factor. The topic is created once there are as many brokers.
     replication_factor: i32,
@@ -74,10 +75,11 @@ impl InternalTopic {
         InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(false)) }
     }
 
-    /// Waits until the topic exists. Returns the version of metadata that contains it. Call this on the leader.
+    /// Waits until the topic exists. Returns the version of metadata that contains it. Call this on the
+    /// leader.
     ///
-    /// Errors: `COORDINATOR_NOT_AVAILABLE` if no coordinator or too few brokers run, `INCOMPATIBLE_FEATURE_LEVEL`,
-    /// `POLICY_VIOLATION`, `CONTROLLER_NOT_AVAILABLE`, `REQUEST_TIMED_OUT`.
+    /// Errors: `COORDINATOR_NOT_AVAILABLE` if no coordinator or too few brokers run,
+    /// `INCOMPATIBLE_FEATURE_LEVEL`, `POLICY_VIOLATION`, `CONTROLLER_NOT_AVAILABLE`, `REQUEST_TIMED_OUT`.
     pub async fn create(&self, quorum: &Quorum) -> Result<MetadataVersion, ApiError> {
         let (mut changed, mut status) = (quorum.published().feed.version(), quorum.status());
         let created = async {
@@ -106,8 +108,8 @@ impl InternalTopic {
         }
     }
 
-    /// Creates the topic while this controller leads. `may_have_old_data`: the cluster was founded with a given id,
-    /// so brokers may hold its earlier data.
+    /// Creates the topic while this controller leads. `may_have_old_data`: the cluster was founded with a
+    /// given id, so brokers may hold its earlier data.
     pub async fn run(&self, quorum: &Quorum, recoveries: &Recoveries, may_have_old_data: bool) {
         let wanted = self.wanted;
         let (mut changed, mut needed) = (quorum.published().feed.version(), self.is_needed.subscribe());
@@ -142,8 +144,8 @@ impl InternalTopic {
             }
             let reported = possible.unwrap_or_else(Instant::now) + REPORT_WAIT;
             if next == Next::Create && may_have_old_data && Instant::now() < reported {
-                // Brokers report within a few seconds that they have set the topic aside. A new topic would take
-                // its name, so wait for the reports first.
+                // Brokers report within a few seconds that they have set the topic aside. A new topic would
+                // take its name, so wait for the reports first.
                 tokio::time::sleep_until(reported).await;
                 continue;
             }
@@ -165,8 +167,8 @@ impl InternalTopic {
             tokio::select! {
                 Ok(()) = needed.changed() => {}
                 Ok(()) = changed.changed() => {}
-                // Brokers may report that they have set the topic aside. Its transactions must not stay open, even
-                // if nobody begins another one.
+                // Brokers may report that they have set the topic aside. Its transactions must not stay open,
+                // even if nobody begins another one.
                 () = tokio::time::sleep(REPORT_WAIT), if image.topic(wanted.name).is_none() => {}
                 // The Raft node has ended. This duty ends with the leadership.
                 else => return std::future::pending().await,

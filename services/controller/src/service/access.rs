@@ -8,7 +8,8 @@ use thalweg_proto::internal::v1 as wire;
 
 /// Applies all changes, or none.
 ///
-/// Errors: `INVALID_REQUEST`, `POLICY_VIOLATION` (too many rules, roles or tokens), `INCOMPATIBLE_FEATURE_LEVEL`.
+/// Errors: `INVALID_REQUEST`, `POLICY_VIOLATION` (too many rules, roles or tokens),
+/// `INCOMPATIBLE_FEATURE_LEVEL`.
 pub async fn change(
     quorum: &Quorum,
     request: wire::ChangeAccessRequest,

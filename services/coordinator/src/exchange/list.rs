@@ -25,9 +25,9 @@ pub(super) struct Lists {
 }
 
 impl Lists {
-    /// Asks one shard after the other, and replies with all entries. Fails if one of the shards is not served here.
-    /// `join` adds a shard's reply to those before. The responder passes through every shard, and with it the budget
-    /// that it holds.
+    /// Asks one shard after the other, and replies with all entries. Fails if one of the shards is not served
+    /// here. `join` adds a shard's reply to those before. The responder passes through every shard, and with
+    /// it the budget that it holds.
     pub(super) fn collect<M: HostedShard, T: Default + Send + 'static>(
         self,
         node: &Arc<Node>,

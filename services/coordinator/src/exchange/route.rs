@@ -130,8 +130,8 @@ enum ParsedCall {
     ListTransactions(Vec<PartitionId>, v1::ListTransactionsRequest),
 }
 
-/// Checks a call and finds out what it is about. `until` is when the caller gives up, counted from the start of
-/// the coordinator.
+/// Checks a call and finds out what it is about. `until` is when the caller gives up, counted from the start
+/// of the coordinator.
 ///
 /// Errors: `INVALID_REQUEST`, `UNSUPPORTED`.
 fn parse_call(

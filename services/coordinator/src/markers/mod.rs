@@ -33,7 +33,8 @@ pub struct MarkerOrder {
     pub marker: EndMarker,
     /// The partitions that need it.
     pub partitions: Vec<TopicPartition>,
-    /// The metadata in which the partitions were found. Only newer metadata can show that a topic was deleted.
+    /// The metadata in which the partitions were found. Only newer metadata can show that a topic was
+    /// deleted.
     pub metadata_version: MetadataVersion,
 }
 

@@ -15,8 +15,8 @@ use thalweg_proto::v1;
 pub const MAX_PARTITIONS: usize = 10_000;
 /// Maximum number of unanswered requests to one broker, with markers that are sent for the first time.
 const MAX_FIRST: usize = 16;
-/// The same for markers that are repeated. They have their own requests: a partition that cannot take its marker does
-/// not delay others.
+/// The same for markers that are repeated. They have their own requests: a partition that cannot take its
+/// marker does not delay others.
 const MAX_REPEATED: usize = 4;
 
 /// The number of an order, and one of its partitions.
@@ -133,7 +133,8 @@ impl MarkerQueues {
         }
     }
 
-    /// Takes the markers of one transaction. Returns those that need not be sent, because their topics are deleted.
+    /// Takes the markers of one transaction. Returns those that need not be sent, because their topics are
+    /// deleted.
     pub fn add(&mut self, order: MarkerOrder, image: &MetadataImage, now: Duration) -> Vec<Receipt> {
         let number = self.next_order;
         self.next_order += 1;
@@ -151,8 +152,8 @@ impl MarkerQueues {
         receipts
     }
 
-    /// Forgets the markers of the id's earlier transaction. The leaders have written them without a request, or the shard
-    /// would not have decided another one.
+    /// Forgets the markers of the id's earlier transaction. The leaders have written them without a request,
+    /// or the shard would not have decided another one.
     fn drop_earlier(&mut self, new: &MarkerOrder) {
         let Some(&number) = self.newest.get(&new.id) else { return };
         let Some(Order { order, .. }) = self.orders.get(&number) else { return };
@@ -243,7 +244,8 @@ impl MarkerQueues {
         self.paused.first().map(|(until, _)| *until)
     }
 
-    /// The requests to send now. Markers of shards whose lease is over are not repeated: the next owner sends them.
+    /// The requests to send now. Markers of shards whose lease is over are not repeated: the next owner sends
+    /// them.
     pub fn next_requests(
         &mut self,
         now: Duration,
@@ -297,8 +299,8 @@ impl MarkerQueues {
         requests
     }
 
-    /// Takes the answer to a request: one result for each partition, in order. `Err`: the broker gave no answer, so
-    /// it may or may not have written the markers.
+    /// Takes the answer to a request: one result for each partition, in order. `Err`: the broker gave no
+    /// answer, so it may or may not have written the markers.
     pub fn answered(
         &mut self,
         number: u64,
@@ -320,8 +322,8 @@ impl MarkerQueues {
         let mut receipts = Vec::new();
         for (key, result) in keys.iter().zip(results) {
             match result {
-                // `INVALID_PRODUCER_EPOCH`: the producer has begun another transaction in the partition, so this
-                // one has ended there.
+                // `INVALID_PRODUCER_EPOCH`: the producer has begun another transaction in the partition, so
+                // this one has ended there.
                 None | Some(ErrorCode::InvalidProducerEpoch) => receipts.extend(self.settle(key, false)),
                 Some(ErrorCode::StaleCoordinatorEpoch) => receipts.extend(self.settle(key, true)),
                 Some(code) => {

@@ -24,8 +24,8 @@ pub trait ShardRequest: std::fmt::Debug + Send + 'static {
     fn is_kept(&self) -> bool;
 }
 
-/// The state machine of one shard: pure code without network, log or clock. Its task feeds it, writes its records
-/// with acks=all, and sends its replies.
+/// The state machine of one shard: pure code without network, log or clock. Its task feeds it, writes its
+/// records with acks=all, and sends its replies.
 pub trait ShardMachine: Sized + Send + 'static {
     /// The requests to the shard.
     type Call: ShardRequest;
@@ -68,8 +68,8 @@ pub trait ShardMachine: Sized + Send + 'static {
 
     /// Removes and returns the replies that can be sent.
     fn take_replies(&mut self) -> Vec<CallResult>;
-    /// Removes and encodes the unwritten records. Returns the last write among them, or `None` if there is none.
-    /// A write may have no record: then it only asks whether this process still owns the log.
+    /// Removes and encodes the unwritten records. Returns the last write among them, or `None` if there is
+    /// none. A write may have no record: then it only asks whether this process still owns the log.
     fn take_writes(&mut self) -> Option<(WriteId, Vec<Encoded>)>;
     /// Whether there are unwritten records.
     fn has_writes(&self) -> bool;

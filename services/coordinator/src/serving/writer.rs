@@ -98,7 +98,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Nothing is written yet. The first batch has sequence 0. `compresses`: whether large batches are compressed.
+    /// Nothing is written yet. The first batch has sequence 0. `compresses`: whether large batches are
+    /// compressed.
     pub fn new(
         streams: Arc<AppendStreams>,
         at: TopicPartition,

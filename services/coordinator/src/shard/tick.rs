@@ -129,7 +129,8 @@ impl Shard {
         false
     }
 
-    /// Updates the groups after topics or access rules have changed. The image must not be older than the previous one.
+    /// Updates the groups after topics or access rules have changed. The image must not be older than the
+    /// previous one.
     pub fn topics_changed(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let image = topics.image();
         let before = self.image.replace(Arc::clone(image));
@@ -137,7 +138,8 @@ impl Shard {
             self.finish_transactions(topics, now, out);
         }
         let mut changed: Vec<(TopicName, Option<KnownTopic>, KnownTopic)> = Vec::new();
-        // The topics that were created, extended or deleted. `None`: any subscription may mean other topics now.
+        // The topics that were created, extended or deleted. `None`: any subscription may mean other topics
+        // now.
         let mut names: Option<BTreeSet<TopicName>> = None;
         if let Some(before) = &before {
             let changes = image.changes_since(before);

@@ -75,8 +75,8 @@ pub struct LeaderMarkers {
     pub written: TransactionPartitions,
     /// The number of partitions that have joined the transaction through this leader.
     pub partitions: usize,
-    /// If these are all partitions: how long the markers may wait for the next transaction, with which the leader
-    /// writes them.
+    /// If these are all partitions: how long the markers may wait for the next transaction, with which the
+    /// leader writes them.
     pub delay: Duration,
 }
 
@@ -89,8 +89,8 @@ pub struct Marked {
     pub producer: ProducerIdentity,
     /// The partition.
     pub at: TopicPartition,
-    /// Whether the partition refuses the marker because it knows a newer lease of the shard. Otherwise it has the
-    /// marker, or does not exist any more.
+    /// Whether the partition refuses the marker because it knows a newer lease of the shard. Otherwise it has
+    /// the marker, or does not exist any more.
     pub is_refused: bool,
 }
 

@@ -19,15 +19,17 @@ pub struct TransactionConfig {
     pub id_expiration: Duration,
     /// How often expired ids are searched. Default 10 min.
     pub expiration_interval: Duration,
-    /// Maximum number of transactional ids in one shard. Further ids are refused with THROTTLED. Default 100,000.
+    /// Maximum number of transactional ids in one shard. Further ids are refused with THROTTLED. Default
+    /// 100,000.
     pub max_ids: usize,
-    /// Maximum number of open transactions in one shard. Further ones are refused with THROTTLED. Default 50,000.
+    /// Maximum number of open transactions in one shard. Further ones are refused with THROTTLED. Default
+    /// 50,000.
     pub max_open: usize,
-    /// Maximum size of the partitions of all transactions in one shard, in bytes of their records. Partitions that
-    /// exceed it are refused with THROTTLED. Default 64 MiB.
+    /// Maximum size of the partitions of all transactions in one shard, in bytes of their records. Partitions
+    /// that exceed it are refused with THROTTLED. Default 64 MiB.
     pub max_partition_bytes: usize,
-    /// Maximum number of calls in one shard that wait for the markers of a previous transaction. Further ones are
-    /// refused with CONCURRENT_TRANSACTIONS. Default 50,000.
+    /// Maximum number of calls in one shard that wait for the markers of a previous transaction. Further ones
+    /// are refused with CONCURRENT_TRANSACTIONS. Default 50,000.
     pub max_held: usize,
 }
 

@@ -28,9 +28,9 @@ pub(super) struct Entry {
     pub(super) times_out_at: Option<Duration>,
     /// The next transaction, if it has begun while partitions still wait for their marker.
     pub(super) early: Option<EarlyTransaction>,
-    /// The partitions of the last transaction, while its decision is the log's last record of the id. A new owner of
-    /// the shard then assumes that the next transaction has begun in all of them. So these partitions join the next
-    /// transaction without a write.
+    /// The partitions of the last transaction, while its decision is the log's last record of the id. A new
+    /// owner of the shard then assumes that the next transaction has begun in all of them. So these
+    /// partitions join the next transaction without a write.
     pub(super) inherited: Option<TransactionPartitions>,
     /// When the completed state is written, if no transaction begins before.
     pub(super) write_at: Option<Duration>,

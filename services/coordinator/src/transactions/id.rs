@@ -21,8 +21,8 @@ use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
 
-/// How long the record waits that a transaction is complete. If the next transaction begins before that, the record is
-/// not needed.
+/// How long the record waits that a transaction is complete. If the next transaction begins before that, the
+/// record is not needed.
 const COMPLETE_WRITE_DELAY: Duration = Duration::from_millis(50);
 
 impl TransactionShard {
@@ -93,10 +93,10 @@ impl TransactionShard {
         Ok(decision)
     }
 
-    /// Lets partitions join the next transaction without a write. This is possible if the log's last record of the id
-    /// is the decision about the previous transaction, which had these partitions too: a new owner of the shard then
-    /// assumes that they have joined. Returns the marker of the previous transaction if the partitions still need it.
-    /// `None`: the join must be decided as usual.
+    /// Lets partitions join the next transaction without a write. This is possible if the log's last record
+    /// of the id is the decision about the previous transaction, which had these partitions too: a new owner
+    /// of the shard then assumes that they have joined. Returns the marker of the previous transaction if the
+    /// partitions still need it. `None`: the join must be decided as usual.
     fn join_without_write(
         &mut self,
         id: &TransactionalId,
@@ -126,8 +126,8 @@ impl TransactionShard {
             self.set_write_at(id, None);
             return Some(None);
         }
-        // If another partition cannot take its marker, the next transaction could not end. It would hold back the readers
-        // of these partitions.
+        // If another partition cannot take its marker, the next transaction could not end. It would hold back
+        // the readers of these partitions.
         let joins = |at: &TopicPartition| {
             // The pending offsets of a group are not in the log of the partition's leader.
             at.topic.as_str() != OFFSETS_TOPIC
@@ -136,7 +136,8 @@ impl TransactionShard {
         if !entry.unmarked.iter().all(joins) {
             return None;
         }
-        // A leader with older metadata may write the marker to a deleted topic of this name, and report it as written.
+        // A leader with older metadata may write the marker to a deleted topic of this name, and report it as
+        // written.
         if !entry.unmarked.is_empty() && join.metadata_version < state.metadata_version {
             return None;
         }

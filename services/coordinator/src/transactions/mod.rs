@@ -1,6 +1,6 @@
-//! One shard: all transactional ids of one partition of `__transaction_state`. A pure state machine without network,
-//! log or clock. The rules for one id are in `thalweg_core::transaction`.
-//! `tick` aborts transactions that have timed out, and removes expired ids.
+//! One shard: all transactional ids of one partition of `__transaction_state`. A pure state machine without
+//! network, log or clock. The rules for one id are in `thalweg_core::transaction`. `tick` aborts transactions
+//! that have timed out, and removes expired ids.
 //!
 //! ```text
 //!   log ──► replay* ──► start ──┐
@@ -9,12 +9,12 @@
 //!   time ──► tick ─────────►  │                                                             │
 //!   marker written ───────────┘                          replies, and markers for partitions ◄──┘
 //! ```
-//! - **Replies and markers report only durable states.** So the next owner of the shard knows at least as much as any
-//!   producer or partition.
-//! - **The next transaction can begin at once** in partitions of the previous one. The coordinator does not write this
-//!   down: a new owner of the shard assumes it.
-//! - **Other calls of the next transaction wait** until every partition has the marker of the previous one. They are
-//!   then handled in the order of their arrival.
+//! - **Replies and markers report only durable states.** So the next owner of the shard knows at least as
+//!   much as any producer or partition.
+//! - **The next transaction can begin at once** in partitions of the previous one. The coordinator does not
+//!   write this down: a new owner of the shard assumes it.
+//! - **Other calls of the next transaction wait** until every partition has the marker of the previous one.
+//!   They are then handled in the order of their arrival.
 //! - **Each record has the whole state of an id.** If a state changes several times
 //!   before a write, only the last state is written.
 
@@ -57,8 +57,8 @@ use trace::TracedStep;
 const RECORD_SLACK: usize = 1024;
 /// The approximate size of a reply that waits for a write, in bytes.
 const WAITING_REPLY_BYTES: usize = 256;
-/// By how much the epoch of a lease is raised if a partition knows a newer one. More than the number of owners that a
-/// shard had in a history of the metadata that was lost.
+/// By how much the epoch of a lease is raised if a partition knows a newer one. More than the number of
+/// owners that a shard had in a history of the metadata that was lost.
 const LEASE_EPOCH_STEP: i32 = 1 << 20;
 /// From this lease epoch on, a partition that still refuses markers counts as told.
 const LAST_RAISED_EPOCH: LeaseEpoch = LeaseEpoch(1 << 30);
@@ -284,8 +284,8 @@ impl ShardMachine for TransactionShard {
         Ok(())
     }
 
-    /// Goes on timing open transactions from their stored start. Sends the markers of all decided ones again: a
-    /// partition takes the same marker twice.
+    /// Goes on timing open transactions from their stored start. Sends the markers of all decided ones again:
+    /// a partition takes the same marker twice.
     fn start(&mut self, now: Now) {
         let mut decided = Vec::new();
         for (id, entry) in &mut self.ids {
@@ -299,8 +299,8 @@ impl ShardMachine for TransactionShard {
                 entry.early = keeps_id.then_some(EarlyTransaction { partitions, started_at });
             }
             let Some(since) = entry.open_since() else { continue };
-            // A clock that was wrong at the start of the transaction must not abort it early, and must not keep it
-            // open for longer than one more timeout.
+            // A clock that was wrong at the start of the transaction must not abort it early, and must not
+            // keep it open for longer than one more timeout.
             let passed = u64::try_from(now.steady.millis_since(since)).unwrap_or(0);
             let left = timeout(state).saturating_sub(Duration::from_millis(passed));
             let times_out_at = now.mono.saturating_add(left);

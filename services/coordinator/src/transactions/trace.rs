@@ -1,5 +1,5 @@
-//! The spans of traced transactions. The shard is pure, so it says how long a step took when the step is over, and the
-//! spans are made afterwards.
+//! The spans of traced transactions. The shard is pure, so it says how long a step took when the step is
+//! over, and the spans are made afterwards.
 //!
 //! ```text
 //!   caller's span ──┬──► commit transaction (until the outcome is durable)

@@ -1,4 +1,5 @@
-//! Tests of transactional ids. A test with a number is about a bug that another system had: see the bug catalogue.
+//! Tests of transactional ids. A test with a number is about a bug that another system had: see the bug
+//! catalogue.
 
 use crate::fake::{Fake, at};
 use crate::harness::*;
@@ -83,7 +84,8 @@ impl Peer {
     }
 }
 
-/// The markers that partitions have taken: partition, producer epoch, and whether the transaction is committed.
+/// The markers that partitions have taken: partition, producer epoch, and whether the transaction is
+/// committed.
 fn markers(fake: &Fake) -> Vec<(String, i32, bool)> {
     let markers = fake.markers.lock().unwrap();
     markers.iter().map(|(at, marker)| (at.to_string(), marker.producer_epoch, marker.commit)).collect()
@@ -261,8 +263,8 @@ async fn t14_a_marker_whose_answer_was_lost_is_repeated() {
     assert_eq!(markers(&fake), [("t-0".to_owned(), 1, true)]);
 }
 
-/// A transaction timed out, and the partition has forgotten its producer. Then a former coordinator of the shard sends
-/// its marker.
+/// A transaction timed out, and the partition has forgotten its producer. Then a former coordinator of the
+/// shard sends its marker.
 #[tokio::test]
 async fn t16_a_former_coordinator_does_not_take_a_refused_marker_for_written() {
     let (fake, running) = serving().await;

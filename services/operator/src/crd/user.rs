@@ -16,8 +16,8 @@ pub struct Permission {
     /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs or all.
     #[schemars(length(min = 1, max = 9), inner(length(min = 1, max = 20)))]
     pub operations: Vec<String>,
-    /// The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all names that
-    /// begin with NAME.
+    /// The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all
+    /// names that begin with NAME.
     #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 270)))]
     pub resources: Vec<String>,
     /// Deny the operations. This wins over all that allows them.
@@ -106,8 +106,8 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 250))]
     pub user_name: Option<String>,
-    /// The Secret for the user's token, which the operator creates. Default: the resource's name with -token at the end. Does
-    /// not change.
+    /// The Secret for the user's token, which the operator creates. Default: the resource's name with -token
+    /// at the end. Does not change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,

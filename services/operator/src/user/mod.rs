@@ -1,4 +1,5 @@
-//! Reconciles User resources: resolve references, validate, plan, apply, write the token into a Secret, update the status.
+//! Reconciles User resources: resolve references, validate, plan, apply, write the token into a Secret,
+//! update the status.
 
 mod plan;
 mod reconcile;

@@ -1,4 +1,5 @@
-//! Decides what to change, from the requested user, what the operator has given it, and what the cluster knows. Pure functions.
+//! Decides what to change, from the requested user, what the operator has given it, and what the cluster
+//! knows. Pure functions.
 
 use super::validate::{DesiredUser, rules};
 use crate::crd::{Given, Permission};
@@ -22,8 +23,8 @@ pub struct Plan {
     pub quota: Option<Quota>,
     /// What the operator will have given to the user after the change.
     pub given: Given,
-    /// What it may have given to the user if the change stops halfway. The status must contain this before the change, so that
-    /// nothing stays behind.
+    /// What it may have given to the user if the change stops halfway. The status must contain this before
+    /// the change, so that nothing stays behind.
     pub given_meanwhile: Given,
 }
 
@@ -41,8 +42,8 @@ impl Plan {
 
 /// Decides what to change. `is_ours`: this resource already has the user.
 ///
-/// A user that somebody else has made is never taken over: a token for it would give away its rights. What others add to the
-/// user of this resource later stays.
+/// A user that somebody else has made is never taken over: a token for it would give away its rights. What
+/// others add to the user of this resource later stays.
 pub fn decide(
     wanted: &DesiredUser,
     given: &Given,

@@ -1,4 +1,5 @@
-//! Reconciles User resources: reads the state, calls [`decide`], applies the plan, and keeps a valid token in the Secret.
+//! Reconciles User resources: reads the state, calls [`decide`], applies the plan, and keeps a valid token in
+//! the Secret.
 
 use super::plan::{Plan, changes, decide};
 use super::secret::TokenSecret;
@@ -151,7 +152,8 @@ async fn sync_with_cluster<C: Connect>(
     let is_ours = status.principal.as_deref() == Some(wanted.principal.as_str());
     let plan = decide(wanted, &status.given, is_ours, &found)?;
     if !is_ours || status.given != plan.given_meanwhile {
-        // First write down what is about to be given. If the operator dies halfway, its successor finds all of it.
+        // First write down what is about to be given. If the operator dies halfway, its successor finds all
+        // of it.
         status.principal = Some(wanted.principal.to_string());
         status.cluster_id = Some(cluster);
         status.given = plan.given_meanwhile.clone();
@@ -192,7 +194,8 @@ fn own_tokens(user: &User, found: &UserView) -> BTreeSet<String> {
     own.map(|token| token.id.clone()).collect()
 }
 
-/// Makes sure that the Secret contains a valid token, and that the operator's other tokens for this resource are gone.
+/// Makes sure that the Secret contains a valid token, and that the operator's other tokens for this resource
+/// are gone.
 async fn sync_token<T: ClusterApi>(
     user: &User,
     link: &T,

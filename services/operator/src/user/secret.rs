@@ -1,4 +1,5 @@
-//! The Secret with a user's token. It belongs to the User resource, and Kubernetes deletes it with the resource.
+//! The Secret with a user's token. It belongs to the User resource, and Kubernetes deletes it with the
+//! resource.
 
 use crate::context::{FIELD_MANAGER, api_code};
 use crate::crd::User;
@@ -25,7 +26,8 @@ pub(super) struct TokenSecret {
 }
 
 impl TokenSecret {
-    /// Reads the Secret. The inner error is a Secret that does not belong to the resource: it is never changed.
+    /// Reads the Secret. The inner error is a Secret that does not belong to the resource: it is never
+    /// changed.
     pub async fn find(
         api: Api<Secret>,
         user: &User,

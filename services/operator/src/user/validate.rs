@@ -43,7 +43,8 @@ fn user_name(user: &User) -> String {
     user.spec.user_name.clone().unwrap_or_else(|| user.name_any())
 }
 
-/// Validates a resource. The API server has already checked most of this, unless its schema is older or was changed.
+/// Validates a resource. The API server has already checked most of this, unless its schema is older or was
+/// changed.
 pub fn validate(user: &User) -> Result<DesiredUser, StatusReason> {
     let spec = &user.spec;
     let name = user_name(user);
@@ -115,8 +116,8 @@ fn quota(principal: &Principal, wanted: &UserQuota) -> Result<Quota, StatusReaso
     })
 }
 
-/// Another resource that has the same user, or that is older and wants it. If both were created in the same second, the first by
-/// namespace and name has the user.
+/// Another resource that has the same user, or that is older and wants it. If both were created in the same
+/// second, the first by namespace and name has the user.
 pub(super) fn other_owner<'a>(user: &User, cluster: &str, all: &'a [Arc<User>]) -> Option<&'a User> {
     let name = user_name(user);
     let order =

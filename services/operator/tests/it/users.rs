@@ -136,7 +136,8 @@ async fn a_deleted_resource_stays_until_its_token_is_gone() {
 async fn an_interrupted_change_leaves_nothing_behind() {
     let bench = bench().await;
     bench.put_user("billing", permissions(&["invoices"]));
-    // The operator gives the rule and dies: the cluster has it, and the status has only what was written before.
+    // The operator gives the rule and dies: the cluster has it, and the status has only what was written
+    // before.
     bench.thalweg.lock().refuse = Some(thalweg_core::ErrorCode::Throttled);
     assert!(bench.user("billing").await.is_err());
     let user = bench.api.get(&user_path("billing")).unwrap();

@@ -310,7 +310,8 @@ pub struct TransactionsBench {
     /// Number of producers that commit at the same time
     #[arg(long, env = "THALWEG_PRODUCERS", value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub producers: u32,
-    /// In the throughput measurement, fill the next transaction during a commit. By default, the producer waits for each commit
+    /// In the throughput measurement, fill the next transaction during a commit. By default, the producer
+    /// waits for each commit
     #[arg(long, env = "THALWEG_COMMIT_IN_BACKGROUND", value_parser = FalseyValueParser::new())]
     pub commit_in_background: bool,
 }
@@ -336,7 +337,8 @@ pub struct ScaleBench {
     /// Duration of each measurement of producers, in seconds
     #[arg(long, env = "THALWEG_SECONDS", value_name = "S", default_value_t = 3.0)]
     pub seconds: f64,
-    /// Size of the topic that is read beside the producer. Deletion and compaction use less. 0: skip these three
+    /// Size of the topic that is read beside the producer. Deletion and compaction use less. 0: skip these
+    /// three
     #[arg(long, env = "THALWEG_DATA", value_name = "BYTES", default_value = "5GB", value_parser = size)]
     pub data: usize,
     /// Keep the topics

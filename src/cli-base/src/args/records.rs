@@ -71,8 +71,8 @@ pub struct ProduceArgs {
     /// is written and no input is read. Otherwise each line is a key
     #[arg(short = 'Z', long, env = "THALWEG_NULL_VALUE", visible_alias = "tombstone", value_parser = FalseyValueParser::new(), conflicts_with = "key_separator")]
     pub null_value: bool,
-    /// Write all exported records to the partitions that they name. Without this flag, the key selects the partition,
-    /// and records without a key keep theirs if the topic has it
+    /// Write all exported records to the partitions that they name. Without this flag, the key selects the
+    /// partition, and records without a key keep theirs if the topic has it
     #[arg(long, env = "THALWEG_KEEP_PARTITIONS", value_parser = FalseyValueParser::new(), conflicts_with = "partition")]
     pub keep_partitions: bool,
     /// Partition for all records [default: chosen by key; records without a key go to one partition for some
@@ -182,8 +182,8 @@ pub struct ConsumeArgs {
     /// Start with the last N records of each partition
     #[arg(long, env = "THALWEG_TAIL", value_name = "N", conflicts_with = "time")]
     pub tail: Option<u32>,
-    /// Stop at the end of the topics, as it is when the command starts. With --group, stop when the members of the
-    /// group have read all records up to there
+    /// Stop at the end of the topics, as it is when the command starts. With --group, stop when the members
+    /// of the group have read all records up to there
     #[arg(short = 'e', long, env = "THALWEG_UNTIL_END", value_parser = FalseyValueParser::new())]
     pub until_end: bool,
     /// Stop after this number of records
@@ -202,8 +202,8 @@ pub struct ConsumeArgs {
     /// Stop if no record arrives for this number of milliseconds
     #[arg(long, env = "THALWEG_TIMEOUT_MS", value_name = "T", value_parser = millis)]
     pub timeout_ms: Option<u64>,
-    /// Which records to print: all, or without those of open and aborted transactions. An open transaction also
-    /// holds back all later records of its partition
+    /// Which records to print: all, or without those of open and aborted transactions. An open transaction
+    /// also holds back all later records of its partition
     #[arg(
         long,
         env = "THALWEG_ISOLATION",
@@ -317,8 +317,8 @@ pub struct MemberArgs {
     /// Milliseconds between two commits of the printed records
     #[arg(long, env = "THALWEG_COMMIT_INTERVAL_MS", value_name = "MS", default_value_t = 1_000, value_parser = millis)]
     pub commit_interval_ms: u64,
-    /// Milliseconds without a heartbeat after which the group removes this member [default: what the coordinators'
-    /// --group-session-timeout says]
+    /// Milliseconds without a heartbeat after which the group removes this member [default: what the
+    /// coordinators' --group-session-timeout says]
     #[arg(long, env = "THALWEG_SESSION_TIMEOUT_MS", value_name = "MS", value_parser = millis)]
     pub session_timeout_ms: Option<u64>,
     /// Milliseconds that printing may block before the group removes this member

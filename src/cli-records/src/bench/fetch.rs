@@ -152,7 +152,8 @@ pub async fn filled(client: &Client, common: &Common, topic: &BenchTopic) -> Res
     records_in(client, topic).await
 }
 
-/// Writes records, and waits until they can be read. Without acks=all, that is later than their acknowledgement.
+/// Writes records, and waits until they can be read. Without acks=all, that is later than their
+/// acknowledgement.
 async fn fill(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<(), CliError> {
     let mut common = args.common.clone();
     common.seconds = None;

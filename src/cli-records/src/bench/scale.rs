@@ -1,5 +1,5 @@
-//! `bench scale`: measures the same operations with 1, 10 and 100 times as many topics. In a system that scales,
-//! they cost the same each time.
+//! `bench scale`: measures the same operations with 1, 10 and 100 times as many topics. In a system that
+//! scales, they cost the same each time.
 
 mod beside;
 

@@ -45,8 +45,8 @@ impl Ends {
         }
     }
 
-    /// Removes what will never be read: the ends of a topic that was created again, and the ends that the reader
-    /// has passed because the records before them were deleted.
+    /// Removes what will never be read: the ends of a topic that was created again, and the ends that the
+    /// reader has passed because the records before them were deleted.
     pub fn follow(&mut self, reader: &PartitionReader, changes: &[TopicChange]) {
         let is_new = |topic: &str| {
             changes.iter().any(
@@ -73,8 +73,8 @@ pub async fn end_of(
     isolation: Isolation,
 ) -> Result<Offset, CliError> {
     let admin = client.admin();
-    // An error here must not end the command early without a word. Ask for the end of all records first: records
-    // that arrive between the two calls are not held back.
+    // An error here must not end the command early without a word. Ask for the end of all records first:
+    // records that arrive between the two calls are not held back.
     let all = match isolation {
         Isolation::ReadCommitted => admin.offset_of(topic, partition, Start::Latest).await,
         Isolation::ReadUncommitted => Ok(Offset::ZERO),

@@ -30,9 +30,9 @@ impl GroupEnds {
         Ok(GroupEnds(ends))
     }
 
-    /// Whether the group has read all partitions to their ends. This member's positions count for its own partitions.
-    /// For those of other members, the committed offsets count. The consumer is not changed; a shared reference to it
-    /// could not move between threads.
+    /// Whether the group has read all partitions to their ends. This member's positions count for its own
+    /// partitions. For those of other members, the committed offsets count. The consumer is not changed; a
+    /// shared reference to it could not move between threads.
     pub async fn are_reached(&mut self, consumer: &mut Consumer) -> bool {
         self.0.retain(|at, end| consumer.position(at).is_none_or(|position| position < *end));
         let own = consumer.assignment();

@@ -1,5 +1,5 @@
-//! Finds the last records of partitions for `--tail`. Not every offset has a record: the ends of transactions take
-//! offsets too, and compaction removes records.
+//! Finds the last records of partitions for `--tail`. Not every offset has a record: the ends of transactions
+//! take offsets too, and compaction removes records.
 
 use std::collections::VecDeque;
 use std::time::Duration;

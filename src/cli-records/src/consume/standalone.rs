@@ -169,7 +169,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Prints changes of the topics. `is_idle`: no record is ready, so the reader may have passed an end without one.
+    /// Prints changes of the topics. `is_idle`: no record is ready, so the reader may have passed an end
+    /// without one.
     fn follow_changes(&mut self, is_idle: bool) {
         let changes = self.reader.take_changes();
         if let Some(ends) = self.ends.as_mut().filter(|_| is_idle || !changes.is_empty()) {
@@ -179,7 +180,8 @@ impl Reader {
     }
 }
 
-/// Starts to read these partitions of a topic. Without partitions, reads all, also those that are added later.
+/// Starts to read these partitions of a topic. Without partitions, reads all, also those that are added
+/// later.
 async fn assign(
     reader: &mut PartitionReader,
     topic: &str,

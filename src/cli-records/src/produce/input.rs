@@ -272,8 +272,8 @@ fn file_names(files: &[PathBuf]) -> std::vec::IntoIter<String> {
     if names.is_empty() { vec!["standard input".to_owned()].into_iter() } else { names.into_iter() }
 }
 
-/// The encoding that `iconv` needs, if the first bytes of a file are UTF-16 text, as Windows programs save it. Such
-/// text is written unchanged, but few consumers expect it.
+/// The encoding that `iconv` needs, if the first bytes of a file are UTF-16 text, as Windows programs save
+/// it. Such text is written unchanged, but few consumers expect it.
 fn utf16_encoding(bytes: &[u8]) -> Option<&'static str> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         // The byte order mark names the byte order. Only with this encoding does `iconv` remove the mark.

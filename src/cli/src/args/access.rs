@@ -19,8 +19,8 @@ const MIN_ADMIN_TOKEN: usize = 16;
 /// Flags of brokers.
 #[derive(Debug, Args)]
 pub struct AccessArgs {
-    /// Whether clients need a token or a certificate, and the rights for what they do. permissive only logs what required
-    /// would refuse
+    /// Whether clients need a token or a certificate, and the rights for what they do. permissive only logs
+    /// what required would refuse
     #[arg(long, env = "THALWEG_ACCESS_CONTROL", value_enum, value_name = "off|permissive|required", default_value_t = AccessModeArg::Off)]
     pub access_control: AccessModeArg,
     /// File with the administrator's token. Whoever has it may do everything
@@ -41,7 +41,8 @@ pub struct AccessArgs {
     /// File with a token for the provider itself. Kubernetes needs one
     #[arg(long, env = "THALWEG_OIDC_TOKEN_FILE", value_name = "FILE", requires = "oidc_issuer")]
     pub oidc_token_file: Option<PathBuf>,
-    /// Shortest time between two requests for the provider's keys. A token with a new key can be refused for this long
+    /// Shortest time between two requests for the provider's keys. A token with a new key can be refused for
+    /// this long
     #[arg(long, env = "THALWEG_OIDC_FETCH_PAUSE", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub oidc_fetch_pause: Duration,
 }

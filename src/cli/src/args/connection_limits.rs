@@ -8,21 +8,24 @@ use thalweg_runtime::server::{
     DEFAULT_MAX_HEADER_LIST_SIZE,
 };
 
-/// The range of `--max-header-size`, in bytes. A token of an OpenID Connect provider alone can have several KiB.
+/// The range of `--max-header-size`, in bytes. A token of an OpenID Connect provider alone can have several
+/// KiB.
 const HEADER_SIZES: std::ops::RangeInclusive<u64> = (4 << 10)..=(1 << 20);
 
 /// The limits of a broker's port for clients.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct ConnectionLimitArgs {
-    /// Maximum number of connections of one IP address to the port for clients. Further ones are closed at once. All
-    /// clients behind a proxy or a NAT have the same address. 0: no limit
+    /// Maximum number of connections of one IP address to the port for clients. Further ones are closed at
+    /// once. All clients behind a proxy or a NAT have the same address. 0: no limit
     #[arg(long, env = "THALWEG_MAX_CONNECTIONS_PER_ADDRESS", value_name = "N", default_value_t = DEFAULT_MAX_CONNECTIONS_PER_ADDRESS)]
     pub max_connections_per_address: usize,
-    /// Maximum number of connections of one IP address that have not completed their TLS handshake or, if access
-    /// control is required, have not shown a valid credential. Further ones are closed at once. 0: no limit
+    /// Maximum number of connections of one IP address that have not completed their TLS handshake or, if
+    /// access control is required, have not shown a valid credential. Further ones are closed at once. 0: no
+    /// limit
     #[arg(long, env = "THALWEG_MAX_HANDSHAKES_PER_ADDRESS", value_name = "N", default_value_t = DEFAULT_MAX_HANDSHAKES_PER_ADDRESS)]
     pub max_handshakes_per_address: usize,
-    /// Maximum number of calls that a client may have in progress on one connection. Clients hold further calls back
+    /// Maximum number of calls that a client may have in progress on one connection. Clients hold further
+    /// calls back
     #[arg(long, env = "THALWEG_MAX_CALLS_PER_CONNECTION", value_name = "N", default_value_t = DEFAULT_MAX_CONCURRENT_STREAMS, value_parser = clap::value_parser!(u32).range(1..))]
     pub max_calls_per_connection: u32,
     /// Maximum size of the headers of a client's call, from 4KiB to 1MiB

@@ -48,8 +48,8 @@ pub struct ServerArgs {
     /// changes to TLS
     #[arg(long, env = "THALWEG_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
     pub tls: TlsMode,
-    /// Whether connections to the port of --metrics-listen are encrypted, with the certificate of --tls-cert-file.
-    /// Health probes of Kubernetes cannot use TLS: permissive accepts them too
+    /// Whether connections to the port of --metrics-listen are encrypted, with the certificate
+    /// of --tls-cert-file. Health probes of Kubernetes cannot use TLS: permissive accepts them too
     #[arg(long, env = "THALWEG_METRICS_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
     pub metrics_tls: TlsMode,
 }
@@ -205,8 +205,8 @@ pub struct ControllerArgs {
     /// available
     #[arg(long, env = "THALWEG_OFFSETS_TOPIC_REPLICATION_FACTOR", value_name = "R", default_value_t = controller::OFFSETS_TOPIC_REPLICATION_FACTOR, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     pub offsets_topic_replication_factor: i32,
-    /// Number of partitions of __transaction_state, the topic that stores transactions. Used when the topic is
-    /// created: when the first transactional id is used
+    /// Number of partitions of __transaction_state, the topic that stores transactions. Used when the topic
+    /// is created: when the first transactional id is used
     #[arg(long, env = "THALWEG_TRANSACTIONS_TOPIC_PARTITIONS", value_name = "N", default_value_t = controller::TRANSACTIONS_TOPIC_PARTITIONS, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub transactions_topic_partitions: i32,
     /// Replication factor of __transaction_state. Transactions need this number of brokers
@@ -236,8 +236,8 @@ pub struct ControllerArgs {
 /// What brokers do with damaged records.
 #[derive(Debug, Clone, Args)]
 pub struct RepairArgs {
-    /// Give up the damaged records of these topics if no replica that answers has them. Readers then skip them. Remove
-    /// this flag afterwards
+    /// Give up the damaged records of these topics if no replica that answers has them. Readers then skip
+    /// them. Remove this flag afterwards
     #[arg(long, env = "THALWEG_DROP_DAMAGED_RECORDS", value_name = "TOPIC,...", value_delimiter = ',', value_parser = TopicName::new)]
     pub drop_damaged_records: Vec<TopicName>,
 }

@@ -9,8 +9,8 @@ use thalweg_runtime::config::parse_duration;
 /// Limits of transactions.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TransactionConfigArgs {
-    /// Longest timeout that a transactional producer may request. A transaction that is open for longer than its
-    /// timeout is aborted
+    /// Longest timeout that a transactional producer may request. A transaction that is open for longer than
+    /// its timeout is aborted
     #[arg(long, env = "THALWEG_TRANSACTION_MAX_TIMEOUT", value_name = "TIME", default_value = "15m", value_parser = parse_duration)]
     pub transaction_max_timeout: Duration,
     /// How long an unused transactional id is kept

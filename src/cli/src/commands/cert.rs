@@ -63,7 +63,8 @@ struct Written {
     key: PathBuf,
 }
 
-/// The default of rcgen depends on its features, and servers sign many times faster with P-256 than with P-384.
+/// The default of rcgen depends on its features, and servers sign many times faster with P-256 than with
+/// P-384.
 fn new_key() -> Result<KeyPair, CliError> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(CliError::failed)
 }

@@ -188,7 +188,8 @@ pub(super) fn require_advertise(
     Ok(())
 }
 
-/// Warns in the log if other machines can reach a port for servers that has no TLS. Such a port accepts everyone.
+/// Warns in the log if other machines can reach a port for servers that has no TLS. Such a port accepts
+/// everyone.
 fn warn_without_tls(listen: SocketAddr, has_tls: bool) {
     if !has_tls && !listen.ip().is_loopback() {
         tracing::warn!(

@@ -188,8 +188,8 @@ fn plain_numbers(typed: &[(String, String)]) -> BTreeMap<String, String> {
     typed.iter().map(|(key, text)| (key.clone(), expand_unit(key, text))).collect()
 }
 
-/// The settings that the cluster stores in another form than the user typed, for example `retention.ms=7d`, each
-/// on a line of its own.
+/// The settings that the cluster stores in another form than the user typed, for example `retention.ms=7d`,
+/// each on a line of its own.
 fn settings_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
     let stored = |key: &String| topic.configs.get(key);
     let converted =

@@ -21,8 +21,8 @@ macro_rules! call {
 }
 
 impl Admin {
-    /// Creates a token for a user, for example `user:billing`. The answer contains the token, which cannot be read again.
-    /// `lifetime` is `None` for a token that is valid until it is deleted.
+    /// Creates a token for a user, for example `user:billing`. The answer contains the token, which cannot be
+    /// read again. `lifetime` is `None` for a token that is valid until it is deleted.
     pub async fn create_token(
         &self,
         principal: &str,
@@ -68,8 +68,8 @@ impl Admin {
         call!(self.set_password(proto::SetPasswordRequest { principal, password })).map(drop)
     }
 
-    /// Removes the password of a user. The user's logins and their open streams end. Other tokens, access rules and roles
-    /// stay.
+    /// Removes the password of a user. The user's logins and their open streams end. Other tokens, access
+    /// rules and roles stay.
     pub async fn delete_user(&self, principal: &str) -> Result<(), ClientError> {
         call!(self.delete_user(proto::DeleteUserRequest { principal: principal.to_owned() })).map(drop)
     }
@@ -114,7 +114,8 @@ impl Admin {
         Ok(call!(self.list_roles(request))?.members)
     }
 
-    /// Limits how much a caller may use of each broker. A quota without any limit removes that of the principal.
+    /// Limits how much a caller may use of each broker. A quota without any limit removes that of the
+    /// principal.
     pub async fn set_quota(&self, quota: proto::Quota) -> Result<(), ClientError> {
         call!(self.set_quota(proto::SetQuotaRequest { quota: Some(quota.clone()) })).map(drop)
     }
@@ -124,7 +125,8 @@ impl Admin {
         Ok(call!(self.list_quotas(proto::ListQuotasRequest {}))?.quotas)
     }
 
-    /// Asks whether a principal may do something, and which rule decides. An empty principal stands for this client.
+    /// Asks whether a principal may do something, and which rule decides. An empty principal stands for this
+    /// client.
     pub async fn check_access(
         &self,
         request: proto::CheckAccessRequest,

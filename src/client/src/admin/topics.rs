@@ -28,8 +28,8 @@ impl Admin {
         created(result.ok_or(ClientError::Protocol("an answer has no result"))?)
     }
 
-    /// Creates up to 1,000 topics with one call, which is much faster than one call for each. Each topic succeeds
-    /// or fails on its own. The results are in the order of `topics`.
+    /// Creates up to 1,000 topics with one call, which is much faster than one call for each. Each topic
+    /// succeeds or fails on its own. The results are in the order of `topics`.
     pub async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
@@ -66,8 +66,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Deletes up to 1,000 topics and all their records with one call. Each topic succeeds or fails on its own. The
-    /// results are in the order of `names`.
+    /// Deletes up to 1,000 topics and all their records with one call. Each topic succeeds or fails on its
+    /// own. The results are in the order of `names`.
     pub async fn delete_topics(&self, names: &[String]) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         if let [name] = names {
             return Ok(vec![self.delete_topic(name).await]);

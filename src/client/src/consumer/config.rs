@@ -38,8 +38,8 @@ pub struct ConsumerConfig {
     pub assignor: Option<String>,
     /// The member's rack or zone, for assignors that use it (`client.rack`). Default: none.
     pub rack: Option<String>,
-    /// The group removes the member after this time without a heartbeat (`session.timeout.ms`): 1 s to 30 min,
-    /// or zero for the default of the cluster's coordinators, which is 45 s unless they are configured
+    /// The group removes the member after this time without a heartbeat (`session.timeout.ms`): 1 s to 30
+    /// min, or zero for the default of the cluster's coordinators, which is 45 s unless they are configured
     /// otherwise. Default zero.
     pub session_timeout: Duration,
     /// The longest time between two calls for records, and for giving back revoked partitions. A member that

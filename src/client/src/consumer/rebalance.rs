@@ -104,8 +104,8 @@ impl Consumer {
     /// Calls the listener's `on_revoked`, queues the commit that it asks for, and drops the partitions.
     ///
     /// They are dropped before the commit has ended, because the application's call may end earlier. If the
-    /// application still saw them, it would keep their positions, and could commit them over those of the next
-    /// owner.
+    /// application still saw them, it would keep their positions, and could commit them over those of the
+    /// next owner.
     fn revoke(&mut self, partitions: &[TopicPartition]) -> Option<Answer> {
         let (commits, _) =
             self.call_listener(partitions, |listener, rebalance| listener.on_revoked(rebalance));

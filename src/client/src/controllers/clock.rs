@@ -121,7 +121,8 @@ impl ClusterClock {
         let difference =
             theirs.map(|theirs| ClockDifference { ahead_ms: self.now().millis_since(theirs), within_ms });
         if let Some(theirs) = theirs.filter(|_| self.difference().is_none()) {
-            // The machine's clock may have been set since the start, so its difference says nothing about the steady time.
+            // The machine's clock may have been set since the start, so its difference says nothing about the
+            // steady time.
             let ahead_ms = self.steady().millis_since(theirs);
             if ahead_ms > within_ms {
                 self.steady_start.fetch_sub(ahead_ms, Ordering::Relaxed);
@@ -133,8 +134,8 @@ impl ClusterClock {
         });
     }
 
-    /// Waits until the clocks are compared, or a controller of an older version has answered without its time.
-    /// Deletion by age waits for this, however long it takes.
+    /// Waits until the clocks are compared, or a controller of an older version has answered without its
+    /// time. Deletion by age waits for this, however long it takes.
     pub async fn first_comparison(&self) {
         // This cannot fail, because the clock itself holds the sender.
         let _ = self.heard.subscribe().wait_for(|heard| heard.answered).await;

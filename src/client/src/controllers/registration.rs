@@ -22,11 +22,12 @@ pub struct Registration<'a> {
 }
 
 impl Registration<'_> {
-    /// Repeats `call` until a controller accepts the registration. `call` gets its time limit, and returns the id of
-    /// the controllers' cluster with its answer. `may_retry` gets the error and the time of the next attempt.
+    /// Repeats `call` until a controller accepts the registration. `call` gets its time limit, and returns
+    /// the id of the controllers' cluster with its answer. `may_retry` gets the error and the time of the
+    /// next attempt.
     ///
-    /// Fails with `INCONSISTENT_CLUSTER_ID` if the controllers are of another cluster, and with the last error if no
-    /// further attempt is allowed.
+    /// Fails with `INCONSISTENT_CLUSTER_ID` if the controllers are of another cluster, and with the last
+    /// error if no further attempt is allowed.
     pub async fn run<A, F>(
         &self,
         controllers: &Controllers,

@@ -41,8 +41,8 @@ pub enum SessionEvent<A> {
     Answer {
         /// The message.
         answer: A,
-        /// When the heartbeat was sent that this message answers. `None` if the controller sent it by itself: its
-        /// transmission may have taken long.
+        /// When the heartbeat was sent that this message answers. `None` if the controller sent it by itself:
+        /// its transmission may have taken long.
         sent: Option<Instant>,
         /// Whether this is the session's first message.
         is_first: bool,
@@ -100,8 +100,8 @@ impl<Q, A> Session<Q, A> {
         self.was_answered
     }
 
-    /// Waits for the next event. `next_heartbeat` is the time of the next heartbeat, if the controller has answered
-    /// the last one. Cancel safe.
+    /// Waits for the next event. `next_heartbeat` is the time of the next heartbeat, if the controller has
+    /// answered the last one. Cancel safe.
     ///
     /// After an error the session has ended, and another controller is asked next time.
     pub async fn next(

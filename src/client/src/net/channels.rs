@@ -148,7 +148,8 @@ impl Channels {
         let agent = self.config.client_id.clone();
         let window = if purpose == Purpose::Fetch { FETCH_CONNECTION_WINDOW } else { CONNECTION_WINDOW };
         let endpoint = match &self.config.tls {
-            // tonic refuses a URI with https, because it does not know our TLS. The requests still name the scheme.
+            // tonic refuses a URI with https, because it does not know our TLS. The requests still name the
+            // scheme.
             Some(_) => {
                 Endpoint::from(uri).origin(format!("https://{endpoint}").parse().map_err(|_| invalid())?)
             }

@@ -50,8 +50,8 @@ impl Token {
         Ok(Token { inner: Arc::new(Inner { header, file: None }) })
     }
 
-    /// The token in a file. Calls use a new token in the file after 10 seconds at the latest, so the file can be one that Kubernetes
-    /// renews.
+    /// The token in a file. Calls use a new token in the file after 10 seconds at the latest, so the file can
+    /// be one that Kubernetes renews.
     pub fn from_file(path: impl Into<PathBuf>) -> Result<Token, TokenError> {
         let path = path.into();
         let header = ArcSwap::from_pointee(read(&path)?);
@@ -64,7 +64,8 @@ impl Token {
         self.inner.header.load().as_ref().clone()
     }
 
-    /// Whether to [renew](Self::renew) the token before the next call. Returns true to one caller in each interval.
+    /// Whether to [renew](Self::renew) the token before the next call. Returns true to one caller in each
+    /// interval.
     pub(crate) fn is_check_due(&self) -> bool {
         self.inner.is_check_due()
     }

@@ -37,8 +37,8 @@ pub(crate) enum LaneOwner {
         slot: u32,
         /// Whether a signal waits in the inbox.
         signalled: bool,
-        /// Whether the lane can send nothing until a batch in flight is answered. The sender checks the lane after
-        /// each answer, so new batches need no signal.
+        /// Whether the lane can send nothing until a batch in flight is answered. The sender checks the lane
+        /// after each answer, so new batches need no signal.
         waits_for_answer: bool,
     },
 }
@@ -122,8 +122,8 @@ impl LaneOwner {
         }
     }
 
-    /// The sender looks at the partition, so the next change needs a new signal. `waits` says whether the lane can
-    /// send nothing until a batch in flight is answered.
+    /// The sender looks at the partition, so the next change needs a new signal. `waits` says whether the
+    /// lane can send nothing until a batch in flight is answered.
     pub(crate) fn clear_signal(&mut self, waits: bool) {
         if let LaneOwner::Sender { signalled, waits_for_answer, .. } = self {
             (*signalled, *waits_for_answer) = (false, waits);
@@ -138,9 +138,9 @@ impl LaneOwner {
 
 /// Lets another thread run the task that was last woken or spawned on this one.
 ///
-/// Tokio runs such a task on the same thread, when the running task yields. A task that sends in a loop yields only
-/// when the buffer memory is full, and nothing would be sent until then. So this spawns an empty task. Tokio then
-/// moves the earlier task to a queue from which another thread can take it.
+/// Tokio runs such a task on the same thread, when the running task yields. A task that sends in a loop
+/// yields only when the buffer memory is full, and nothing would be sent until then. So this spawns an empty
+/// task. Tokio then moves the earlier task to a queue from which another thread can take it.
 pub(crate) fn share_woken_task() {
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         runtime.spawn(async {});

@@ -36,11 +36,12 @@ const ANSWER_GRACE: Duration = Duration::from_secs(1);
 const MAX_ANSWERS_PER_TURN: usize = 64;
 /// The most batches to send before answers and new partitions are processed.
 const MAX_BATCHES_PER_TURN: usize = 64;
-/// If a stream was idle, a batch of this many bytes ends the turn. The broker then works on it while the next ones are
-/// encoded.
+/// If a stream was idle, a batch of this many bytes ends the turn. The broker then works on it while the next
+/// ones are encoded.
 const LARGE_BATCH: usize = 64 << 10;
-/// No further batch follows an unanswered commit once this many bytes do. They give the broker work for the time in which
-/// the answer travels. More would delay the commit itself, and fill the connection that other producers share.
+/// No further batch follows an unanswered commit once this many bytes do. They give the broker work for the
+/// time in which the answer travels. More would delay the commit itself, and fill the connection that other
+/// producers share.
 const BYTES_BEHIND_COMMIT: usize = 64 << 10;
 
 /// The sender of one leader.
@@ -177,7 +178,8 @@ impl Sender {
         }
     }
 
-    /// Sends the waiting commit, if the stream has no unanswered requests. Returns whether held batches may follow it.
+    /// Sends the waiting commit, if the stream has no unanswered requests. Returns whether held batches may
+    /// follow it.
     fn send_commit(&mut self, link: &ProduceLink) -> bool {
         if self.shared.transactional_id.is_some()
             && let Some(commit) = self.inbox.take_commit()
@@ -425,7 +427,8 @@ fn next_batch(
                     if ahead.is_none() && queue.is_held() {
                         return Drained::Busy;
                     }
-                    // If the next transaction has begun meanwhile, its records must not get the epoch of the last one.
+                    // If the next transaction has begun meanwhile, its records must not get the epoch of the
+                    // last one.
                     if shared.identity() != current {
                         continue;
                     }

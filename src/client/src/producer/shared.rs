@@ -111,8 +111,8 @@ impl Shared {
         self.topics.signal_all();
     }
 
-    /// Fails the records of these lanes if nothing may be sent. Returns whether it did. The next transaction cannot begin
-    /// meanwhile: its first records would be failed too.
+    /// Fails the records of these lanes if nothing may be sent. Returns whether it did. The next transaction
+    /// cannot begin meanwhile: its first records would be failed too.
     pub(crate) fn abandon_if_no_transaction<'a>(&self, lanes: impl Iterator<Item = &'a mut Lane>) -> bool {
         if self.transactional_id.is_none() {
             return false;

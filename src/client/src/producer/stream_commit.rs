@@ -1,11 +1,11 @@
 //! Commits a transaction on a produce stream that is open already. That is quicker than a call of its own.
 //!
-//! This is only a first attempt. After any failure the producer calls EndTransaction, which may be repeated and
-//! gives the same answer.
+//! This is only a first attempt. After any failure the producer calls EndTransaction, which may be repeated
+//! and gives the same answer.
 //!
-//! If the next transaction has begun already, its held batches follow the commit on the same stream at once. They
-//! have the epoch that the commit is expected to return. The broker reads them only if the commit returns
-//! that epoch.
+//! If the next transaction has begun already, its held batches follow the commit on the same stream at once.
+//! They have the epoch that the commit is expected to return. The broker reads them only if the commit
+//! returns that epoch.
 
 use super::dispatch::to_identity;
 use super::inbox::Inbox;
@@ -65,8 +65,8 @@ impl CommitRoute {
         *self.lock() = Arc::downgrade(inbox);
     }
 
-    /// Commits a transaction whose records are all acknowledged. Returns the identity for the next one. `None`: the
-    /// transaction may or may not be committed.
+    /// Commits a transaction whose records are all acknowledged. Returns the identity for the next one.
+    /// `None`: the transaction may or may not be committed.
     pub(crate) async fn commit(
         &self,
         id: &str,

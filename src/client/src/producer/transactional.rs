@@ -72,9 +72,9 @@ impl Producer {
         Flush { batches: shared.tracker.snapshot(), outcomes: shared.tracker.outcomes() }
     }
 
-    /// Begins a transaction while the previous one is being committed. Its records are held in the buffer until
-    /// [`release_held`](Self::release_held). Call [`flush_transaction`](Self::flush_transaction) first, so that no batch
-    /// gets records of both. Returns the outcomes of the new transaction.
+    /// Begins a transaction while the previous one is being committed. Its records are held in the buffer
+    /// until [`release_held`](Self::release_held). Call [`flush_transaction`](Self::flush_transaction) first,
+    /// so that no batch gets records of both. Returns the outcomes of the new transaction.
     pub(crate) fn begin_held_transaction(&self) -> Arc<Outcomes> {
         self.shared().tracker.begin_held_transaction()
     }
@@ -89,8 +89,8 @@ impl Producer {
         self.shared().release_held(identity);
     }
 
-    /// Tries to commit a transaction whose records are all written, on the stream that had the last of them. Returns the
-    /// identity for the next transaction. `None`: it may or may not be committed.
+    /// Tries to commit a transaction whose records are all written, on the stream that had the last of them.
+    /// Returns the identity for the next transaction. `None`: it may or may not be committed.
     pub(crate) async fn commit_on_stream(&self, identity: Identity) -> Option<Identity> {
         let shared = self.shared();
         // With tracing on, use EndTransaction: a commit on a stream has no span.

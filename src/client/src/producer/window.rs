@@ -244,8 +244,8 @@ impl<B: Item> Window<B> {
         self.forget_transaction();
     }
 
-    /// Lets the next transaction begin at sequence 0, because this one has lost batches and cannot be committed. If
-    /// they followed a commit that has failed, the next transaction may get the same epoch.
+    /// Lets the next transaction begin at sequence 0, because this one has lost batches and cannot be
+    /// committed. If they followed a commit that has failed, the next transaction may get the same epoch.
     fn forget_transaction(&mut self) {
         self.identity.take_if(|identity| identity.transactional);
     }

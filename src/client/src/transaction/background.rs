@@ -1,8 +1,8 @@
 //! Commits a transaction in a task, while the application fills the next one.
 //!
-//! The next transaction has no producer epoch until the commit is answered. Its records wait in the producer's buffer
-//! until then, or behind the commit on its stream. So no partition gets them before the commit has succeeded. If the
-//! commit fails, they fail too.
+//! The next transaction has no producer epoch until the commit is answered. Its records wait in the
+//! producer's buffer until then, or behind the commit on its stream. So no partition gets them before the
+//! commit has succeeded. If the commit fails, they fail too.
 
 use super::coordinator::{Coordinator, End};
 use super::{Next, Open, Transaction, TransactionError, TransactionalProducer};
@@ -33,20 +33,23 @@ enum Progress {
 }
 
 impl Transaction<'_> {
-    /// Starts to commit the transaction in the background, and begins the next one at once. From now on, `self` is the
-    /// next transaction. Use this to send without a pause, which [`commit`](Self::commit) would cause.
+    /// Starts to commit the transaction in the background, and begins the next one at once. From now on,
+    /// `self` is the next transaction. Use this to send without a pause, which [`commit`](Self::commit) would
+    /// cause.
     ///
-    /// - The new transaction's records are written only when the commit has succeeded. They wait in the buffer until then.
-    /// - If the commit fails, the new transaction fails too, with [`Previous`](TransactionError::Previous). If it is
-    ///   dropped or aborted before a call has returned that error, the next
+    /// - The new transaction's records are written only when the commit has succeeded. They wait in the
+    ///   buffer until then.
+    /// - If the commit fails, the new transaction fails too, with [`Previous`](TransactionError::Previous).
+    ///   If it is dropped or aborted before a call has returned that error, the next
     ///   [`begin`](TransactionalProducer::begin) or [`close`](TransactionalProducer::close) returns it.
-    /// - One commit runs at a time: this call first waits for the [previous one](Self::previous_commit). So do
-    ///   [`commit`](Self::commit), [`abort`](Self::abort) and [`send_offsets`](Self::send_offsets).
-    /// - The commit is repeated until a server gives its result, or the producer is dropped. Dropping or aborting the new
-    ///   transaction does not stop it.
+    /// - One commit runs at a time: this call first waits for the [previous one](Self::previous_commit). So
+    ///   do [`commit`](Self::commit), [`abort`](Self::abort) and [`send_offsets`](Self::send_offsets).
+    /// - The commit is repeated until a server gives its result, or the producer is dropped. Dropping or
+    ///   aborting the new transaction does not stop it.
     ///
-    /// **`Ok` does not mean that the transaction is committed.** [`previous_commit`](Self::previous_commit) tells that.
-    /// After an error no commit was started, and `self` is the same transaction as before. Cancel safe.
+    /// **`Ok` does not mean that the transaction is committed.** [`previous_commit`](Self::previous_commit)
+    /// tells that. After an error no commit was started, and `self` is the same transaction as before. Cancel
+    /// safe.
     ///
     /// ```no_run
     /// # use thalweg_client::{Record, TransactionError, TransactionalProducer};
@@ -79,8 +82,8 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Waits for the commit that [`commit_and_begin`](Self::commit_and_begin) has started last. Returns `Ok` if that
-    /// transaction is committed, or if there is none.
+    /// Waits for the commit that [`commit_and_begin`](Self::commit_and_begin) has started last. Returns `Ok`
+    /// if that transaction is committed, or if there is none.
     ///
     /// [`Previous`](TransactionError::Previous) means that it is not committed. After
     /// [`PreviousUndecided`](TransactionError::PreviousUndecided), call this again to find out. Cancel safe.
@@ -126,7 +129,8 @@ impl BackgroundCommit {
         Arc::new(BackgroundCommit { open, progress, is_reported: AtomicBool::new(false) })
     }
 
-    /// Waits for the end of the next attempt, and returns the commit's result. The outer error says why there is none.
+    /// Waits for the end of the next attempt, and returns the commit's result. The outer error says why there
+    /// is none.
     pub(super) async fn result(&self) -> Result<Result<End, TransactionError>, ClientError> {
         let mut progress = self.progress.clone();
         if let Progress::Decided(result) = &*progress.borrow_and_update() {
@@ -203,7 +207,8 @@ impl Task {
         let result = loop {
             match self.attempt().await {
                 Err(TransactionError::Undecided(error)) => {
-                    // Fails if the producer is dropped. Then the servers end the transaction after its timeout.
+                    // Fails if the producer is dropped. Then the servers end the transaction after its
+                    // timeout.
                     if self.progress.send(Progress::Undecided(error)).is_err() {
                         return self.producer.stop_sending();
                     }
@@ -212,8 +217,8 @@ impl Task {
                 result => break result,
             }
         };
-        // Change the producer under the lock of the result. Whoever sees the result may begin another transaction,
-        // which this task must not change. Whoever sees a held record fail must find the reason.
+        // Change the producer under the lock of the result. Whoever sees the result may begin another
+        // transaction, which this task must not change. Whoever sees a held record fail must find the reason.
         self.progress.send_modify(|progress| {
             match result {
                 Ok(End { next: Some(identity), .. }) => self.producer.release_held(identity),

@@ -90,8 +90,8 @@ impl Coordinator {
             Err(error) if !is_decision(&error) => return Err(TransactionError::Undecided(error)),
             Err(error) => error,
         };
-        // The coordinator does not remember how the transactions of an earlier producer ended, and a broker may
-        // have repeated this call. Readers can tell.
+        // The coordinator does not remember how the transactions of an earlier producer ended, and a broker
+        // may have repeated this call. Readers can tell.
         if error.code() == Some(ErrorCode::ProducerFenced)
             && let Some((at, offset)) = written
             && self.is_readable(at, *offset).await.map_err(TransactionError::Undecided)?

@@ -43,13 +43,14 @@ pub enum TransactionError {
     /// find out whether the transaction is committed.
     #[error("it is not known whether the transaction is committed; commit again to find out: {0}")]
     Undecided(ClientError),
-    /// The commit that [`commit_and_begin`](crate::Transaction::commit_and_begin) started has failed, for this reason.
-    /// Neither that transaction nor the one after it counts. If the error is retriable, begin again with the input of
-    /// both.
+    /// The commit that [`commit_and_begin`](crate::Transaction::commit_and_begin) started has failed, for
+    /// this reason. Neither that transaction nor the one after it counts. If the error is retriable, begin
+    /// again with the input of both.
     #[error("the previous transaction is not committed, so the next one cannot be: {0}")]
     Previous(Box<TransactionError>),
-    /// No server has given the result of the commit that [`commit_and_begin`](crate::Transaction::commit_and_begin)
-    /// started. That commit goes on, and this call has changed nothing. Repeat it.
+    /// No server has given the result of the commit that
+    /// [`commit_and_begin`](crate::Transaction::commit_and_begin) started. That commit goes on, and this call
+    /// has changed nothing. Repeat it.
     #[error("it is not known yet whether the previous transaction is committed; repeat the call: {0}")]
     PreviousUndecided(ClientError),
     /// A commit has begun. Call [`commit`](crate::Transaction::commit) again for its result.
@@ -83,8 +84,8 @@ pub enum AbortReason {
     /// A server refuses the transaction, for example because an operator has aborted it.
     #[error(transparent)]
     Refused(ClientError),
-    /// A call of [`send_offsets`](crate::Transaction::send_offsets) was cancelled, so the transaction may lack
-    /// the offsets.
+    /// A call of [`send_offsets`](crate::Transaction::send_offsets) was cancelled, so the transaction may
+    /// lack the offsets.
     #[error("the sending of its offsets was cancelled")]
     OffsetsCancelled,
 }

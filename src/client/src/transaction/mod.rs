@@ -194,7 +194,8 @@ impl TransactionalProducer {
         &self.coordinator.id
     }
 
-    /// Like [`end_last`](Self::end_last), but first reports a commit in the background that has failed or is undecided.
+    /// Like [`end_last`](Self::end_last), but first reports a commit in the background that has failed or is
+    /// undecided.
     async fn end_last_and_report(&mut self) -> Result<Option<Identity>, TransactionError> {
         let ended = self.end_last().await;
         let Some(commit) = &self.last_commit else { return Ok(ended?) };
@@ -235,7 +236,8 @@ impl Open {
         Open { identity, previous: None, outcomes, maybe_committed: false, offsets: Vec::new() }
     }
 
-    /// Aborts the transaction, unless it turns out to be committed. First waits for the commit of the previous one.
+    /// Aborts the transaction, unless it turns out to be committed. First waits for the commit of the
+    /// previous one.
     async fn abort(mut self, producer: Producer, coordinator: Coordinator) -> Result<End, ClientError> {
         if let Some(previous) = self.previous.take() {
             producer.fail_held();
@@ -373,8 +375,8 @@ impl<'a> Transaction<'a> {
     /// If this fails, the transaction is not committed, with one exception: after
     /// [`Undecided`](TransactionError::Undecided), call `commit` again to find out. That only happens if no
     /// server answers within [`max_block`](crate::ProducerConfig::max_block). After
-    /// [`commit_and_begin`](Self::commit_and_begin), this first waits for the [previous commit](Self::previous_commit),
-    /// and returns its errors.
+    /// [`commit_and_begin`](Self::commit_and_begin), this first waits for the [previous
+    /// commit](Self::previous_commit), and returns its errors.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         match self.ended {
             Some(true) => return Ok(()),
@@ -454,8 +456,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Marks the transaction as used if the producer has accepted a record. The servers refuse the commit of a
-    /// transaction without records and offsets.
+    /// Marks the transaction as used if the producer has accepted a record. The servers refuse the commit of
+    /// a transaction without records and offsets.
     #[inline]
     fn accepted<T>(&self, sent: Result<T, SendError>) -> Result<T, TransactionError> {
         if sent.is_ok() && !self.is_used.load(Ordering::Relaxed) {

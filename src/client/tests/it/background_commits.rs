@@ -201,8 +201,8 @@ async fn a_transaction_whose_offsets_met_an_undecided_commit_must_be_aborted() {
     assert_eq!(cluster.lock().logs[1].committed_values(), [b"result"]);
 }
 
-/// Runs rows of transactions with these numbers of records. A row ends at its first error. Readers must see exactly
-/// the transactions whose commit succeeded, whole and in order.
+/// Runs rows of transactions with these numbers of records. A row ends at its first error. Readers must see
+/// exactly the transactions whose commit succeeded, whole and in order.
 async fn all_or_nothing(rows: Vec<Vec<usize>>, faults: Vec<Fault>, calls: Vec<CallFault>) {
     let cluster = Cluster::start(1).await;
     let mut producer = start(&cluster).await;

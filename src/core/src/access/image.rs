@@ -136,8 +136,8 @@ impl AccessImage {
         }
         next.check_sizes()?;
         if next != *self {
-            // A new version makes all brokers check the rights of all open streams again. A login changes none of them,
-            // unless it ends an older one.
+            // A new version makes all brokers check the rights of all open streams again. A login changes
+            // none of them, unless it ends an older one.
             let is_only_login = matches!(changes, [AccessChange::AddLogin(Login { token, .. })]
                 if next.logins.has_all_valid_of(&self.logins, token.created));
             if !is_only_login {

@@ -5,8 +5,8 @@ use crate::Timestamp;
 use imbl::OrdMap;
 use std::sync::Arc;
 
-/// The tokens of logins. Each new one removes all that have expired, and the oldest one of a user with too many. So their
-/// number is bounded, and nobody has to clean up.
+/// The tokens of logins. Each new one removes all that have expired, and the oldest one of a user with too
+/// many. So their number is bounded, and nobody has to clean up.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Logins(OrdMap<TokenId, Arc<Token>>);
 

@@ -1,4 +1,5 @@
-//! Who may do what, and how much: principals, users, roles, access rules, tokens and quotas. The rules work as Kafka's ACLs do, without hosts.
+//! Who may do what, and how much: principals, users, roles, access rules, tokens and quotas. The rules work
+//! as Kafka's ACLs do, without hosts.
 //!
 //! ```text
 //!   no rule applies               denied
@@ -46,7 +47,8 @@ pub const MAX_ROLES_OF_PRINCIPAL: usize = 50;
 pub const MAX_QUOTAS: usize = 20_000;
 /// The maximum number of changes in one command.
 pub const MAX_ACCESS_CHANGES: usize = 2_000;
-/// The maximum length of a resource's name in a rule, in bytes. No topic, group or transactional id is longer.
+/// The maximum length of a resource's name in a rule, in bytes. No topic, group or transactional id is
+/// longer.
 pub const MAX_RESOURCE_NAME_LEN: usize = 249;
 /// The maximum length of a token's label, in bytes.
 pub const MAX_LABEL_LEN: usize = 256;

@@ -11,8 +11,8 @@ const MAX_LEN: usize = 255;
 /// The kinds of principals.
 const KINDS: [&str; 5] = ["user", "cert", "spiffe", "oidc", "role"];
 
-/// A caller, a role, or everyone: a kind and a name such as `user:billing`. The kind tells who vouches for the
-/// name, so that the certificate `admin` does not get the rights of the user `admin`.
+/// A caller, a role, or everyone: a kind and a name such as `user:billing`. The kind tells who vouches for
+/// the name, so that the certificate `admin` does not get the rights of the user `admin`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Principal(Arc<str>);

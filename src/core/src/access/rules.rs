@@ -193,8 +193,8 @@ impl Patterns {
     }
 }
 
-/// The keys with which `name` begins, the longest one first. The cost depends on their number, and hardly on the size
-/// of the map.
+/// The keys with which `name` begins, the longest one first. The cost depends on their number, and hardly on
+/// the size of the map.
 fn prefixes_of<'a>(
     map: &'a OrdMap<String, Effects>,
     name: &'a str,

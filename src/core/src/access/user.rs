@@ -38,6 +38,7 @@ pub struct User {
 pub struct Login {
     /// The token. It expires soon.
     pub token: Token,
-    /// The salt of the password that was checked. If the user has another password by now, the login is refused.
+    /// The salt of the password that was checked. If the user has another password by now, the login is
+    /// refused.
     pub salt: [u8; 16],
 }

@@ -46,7 +46,8 @@ pub(super) fn lz4(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     encoder.finish().map(drop).map_err(io::Error::other)
 }
 
-/// Compresses at the default level. `.cargo/config.toml` leaves the algorithms of higher levels out of the build.
+/// Compresses at the default level. `.cargo/config.toml` leaves the algorithms of higher levels out of the
+/// build.
 pub(super) fn zstd(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let at = out.len();
     out.resize(at + compress_bound(input.len()), 0);

@@ -39,7 +39,8 @@ pub struct Heartbeat {
     pub instance: Option<InstanceId>,
     /// The member's subscription. Required when joining; otherwise only set when it changes.
     pub subscription: Option<Subscription>,
-    /// Whose access rules limit the member's topics now. `None`: the broker does not say, or the member may read all.
+    /// Whose access rules limit the member's topics now. `None`: the broker does not say, or the member may
+    /// read all.
     pub reader: Option<Principal>,
     /// The member's partitions, if they have changed. A joining member has none.
     pub has: Option<Partitions>,
@@ -254,7 +255,8 @@ impl Group {
         let is_outdated =
             beat.attempt.zip(current.joined_by).is_some_and(|(said, last)| said.is_no_later_than(last));
         let requested = beat.subscription.as_ref().filter(|_| !is_outdated);
-        // Access control may have been turned on since the member has joined, or the member has another token.
+        // Access control may have been turned on since the member has joined, or the member has another
+        // token.
         let has_new_reader =
             requested.is_none() && beat.reader.is_some() && beat.reader != member.subscription.reader;
         let limited = has_new_reader

@@ -6,8 +6,8 @@ use std::borrow::Borrow;
 /// The internal topic with the groups and their offsets. Its partitions are the shards.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The shard of a group or a transactional id, for `shards` shards in total: Java's hash of the id, as in Kafka,
-/// so that Kafka's tools find it.
+/// The shard of a group or a transactional id, for `shards` shards in total: Java's hash of the id, as in
+/// Kafka, so that Kafka's tools find it.
 pub fn shard_of(id: &(impl Borrow<str> + ?Sized), shards: i32) -> PartitionId {
     let id: &str = id.borrow();
     let hash = id.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));

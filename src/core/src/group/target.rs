@@ -136,8 +136,8 @@ impl Group {
         Some(counts)
     }
 
-    /// The change that triggers a new assignment if a subscribed topic was created, deleted or extended, or if a member
-    /// may read more or fewer topics.
+    /// The change that triggers a new assignment if a subscribed topic was created, deleted or extended, or
+    /// if a member may read more or fewer topics.
     pub fn topics_changed(&self, topics: &(impl TopicLookup + ?Sized)) -> Option<Change> {
         // If an assignment is pending, it will use the current topics anyway.
         if self.members.is_empty() || self.epoch != self.target_epoch {
@@ -147,8 +147,8 @@ impl Group {
         changed.then(|| Change::Group(Some(self.with_next_epoch())))
     }
 
-    /// Whether the creation, growth or deletion of these topics may matter to the group: it has offsets of one of
-    /// them, or a subscription includes one or may have included it.
+    /// Whether the creation, growth or deletion of these topics may matter to the group: it has offsets of
+    /// one of them, or a subscription includes one or may have included it.
     pub fn may_read_any(&self, names: &BTreeSet<TopicName>, topics: &(impl TopicLookup + ?Sized)) -> bool {
         let has_offsets =
             |name| self.offsets_of(name).next().is_some() || self.pending.of_topic(name).next().is_some();

@@ -2,8 +2,8 @@
 //! drop the pending offsets. If the log ends in between, the next owner of the shard writes the missing
 //! records. So the offsets of a transaction are committed atomically.
 //!
-//! The record stays for a day, so that late requests of the ended transaction are refused. The key consists of
-//! the kind and the producer id, so that compaction keeps the last record of each producer.
+//! The record stays for a day, so that late requests of the ended transaction are refused. The key consists
+//! of the kind and the producer id, so that compaction keeps the last record of each producer.
 
 use super::bytes::Reader;
 use super::records::{RecordError, pack, unpack};

@@ -147,7 +147,8 @@ pub fn encode_image_parts(image: MetadataImage) -> impl Iterator<Item = Vec<u8>>
     })
 }
 
-/// Encodes what comes before and after the topics. Together with them it is one map, as [`StoredImage`] reads it.
+/// Encodes what comes before and after the topics. Together with them it is one map, as [`StoredImage`] reads
+/// it.
 fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
     let (mut first, mut rest) = (Vec::new(), Vec::new());
     msgpack::write(

@@ -350,8 +350,8 @@ pub struct RenewShardLease {
     pub shard: TopicPartition,
     /// The epoch of the current lease.
     pub lease_epoch: LeaseEpoch,
-    /// The new epoch is higher than this one. Set if the shard's log knows newer epochs than the metadata, because
-    /// the metadata was lost. 0: no condition.
+    /// The new epoch is higher than this one. Set if the shard's log knows newer epochs than the metadata,
+    /// because the metadata was lost. 0: no condition.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub above: LeaseEpoch,
 }

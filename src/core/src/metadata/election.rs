@@ -1,5 +1,5 @@
-//! Decides which replica leads a partition after a broker fails, returns or stops, and which replicas are then in
-//! sync or eligible. All functions are pure.
+//! Decides which replica leads a partition after a broker fails, returns or stops, and which replicas are
+//! then in sync or eligible. All functions are pure.
 //!
 //! ```text
 //!   clean election:    an active member of the ISR, else an active eligible replica

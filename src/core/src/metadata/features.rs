@@ -22,7 +22,8 @@ pub const OLDEST_FEATURE_LEVEL: u16 = 1;
 /// The first feature level at which a leader can hand over a partition that it cannot serve.
 pub const HAND_OVER_LEVEL: u16 = 3;
 
-/// The first feature level at which a reassignment can end with the election after a recovery of the metadata.
+/// The first feature level at which a reassignment can end with the election after a recovery of the
+/// metadata.
 pub const RECOVERY_ENDS_REASSIGNMENTS_LEVEL: u16 = 4;
 
 /// The first feature level with transactions.

@@ -170,8 +170,8 @@ impl TopicImage {
     }
 }
 
-/// The cluster's metadata at one version. A clone shares all data with the original. A change of a topic copies
-/// that topic and a few nodes of the trees below, so its cost hardly depends on the number of topics.
+/// The cluster's metadata at one version. A clone shares all data with the original. A change of a topic
+/// copies that topic and a few nodes of the trees below, so its cost hardly depends on the number of topics.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct MetadataImage {
     pub(super) version: MetadataVersion,
@@ -324,9 +324,9 @@ impl MetadataImage {
         all.filter(|(_, _, partition)| partition.is_reassigning()).take(self.counts.reassigning)
     }
 
-    /// The topics that differ between an older image and this one. The cost depends on the number of differences,
-    /// because shared parts of the images are skipped. A topic that was deleted and created again under the same
-    /// name is in both lists.
+    /// The topics that differ between an older image and this one. The cost depends on the number of
+    /// differences, because shared parts of the images are skipped. A topic that was deleted and created
+    /// again under the same name is in both lists.
     pub fn changes_since(&self, older: &MetadataImage) -> Changes {
         let mut changes = Changes::default();
         for difference in older.topics.diff(&self.topics) {

@@ -117,8 +117,8 @@ fn check_owners(image: &MetadataImage, topic: &str) -> Result<(), Violation> {
     let mut owned = 0;
     for (shard, lease) in image.leases().filter(|(shard, _)| shard.topic.as_str() == topic) {
         ensure!(shards.contains(shard), "{shard} has a lease but is not a shard");
-        // Without an owner if all producer ids are used up, or if the shard was created by a version that did not
-        // assign owners.
+        // Without an owner if all producer ids are used up, or if the shard was created by a version that did
+        // not assign owners.
         let Some(owner) = lease.coordinator else { continue };
         let count = held.get_mut(&owner);
         ensure!(count.is_some(), "{shard} is leased to coordinator {owner}, which is not active");

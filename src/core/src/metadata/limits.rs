@@ -50,8 +50,8 @@ pub const MAX_CONTROLLERS: usize = 32;
 /// that has been down for the longest time is removed.
 pub const MAX_COORDINATORS: usize = 1_000;
 
-/// The maximum number of topics and of partitions at a feature level. All voters of a cluster must refuse the same
-/// commands, and older ones have lower limits.
+/// The maximum number of topics and of partitions at a feature level. All voters of a cluster must refuse the
+/// same commands, and older ones have lower limits.
 pub(super) const fn sizes_at(feature_level: u16) -> (usize, usize) {
     if feature_level >= LARGE_CLUSTERS_LEVEL { (MAX_TOPICS, MAX_PARTITIONS) } else { (20_000, 100_000) }
 }

@@ -1,14 +1,14 @@
 //! The assignment of shards to coordinators.
 //!
-//! Each partition of `__consumer_offsets` and `__transaction_state` is a shard. A shard is leased to one active
-//! coordinator, with an epoch that increases with each change of the owner. The leases change in the same command
-//! that makes the change necessary: a coordinator registers, fails or stops, or a topic is created. So it is
-//! always defined which coordinator serves a group or a transactional id.
+//! Each partition of `__consumer_offsets` and `__transaction_state` is a shard. A shard is leased to one
+//! active coordinator, with an epoch that increases with each change of the owner. The leases change in the
+//! same command that makes the change necessary: a coordinator registers, fails or stops, or a topic is
+//! created. So it is always defined which coordinator serves a group or a transactional id.
 //!
-//! If the metadata was lost, the epochs start again below those in the shard's log. For groups this does no harm.
-//! But partitions refuse transaction markers with an older epoch. So the owner of a shard of `__transaction_state`
-//! looks for the newest epoch in the log, and renews its lease with a higher one before it sends markers
-//! ([`RenewShardLease::above`](super::command::RenewShardLease::above)).
+//! If the metadata was lost, the epochs start again below those in the shard's log. For groups this does no
+//! harm. But partitions refuse transaction markers with an older epoch. So the owner of a shard of
+//! `__transaction_state` looks for the newest epoch in the log, and renews its lease with a higher one before
+//! it sends markers ([`RenewShardLease::above`](super::command::RenewShardLease::above)).
 
 use super::features::TRANSACTIONS_LEVEL;
 use super::image::{Endpoint, MetadataImage};
@@ -22,7 +22,8 @@ use std::collections::BTreeMap;
 /// [`TRANSACTIONS_LEVEL`] on.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// The internal topics that coordinators serve. The order decides which shards get the next producer ids first.
+/// The internal topics that coordinators serve. The order decides which shards get the next producer ids
+/// first.
 pub const SHARDED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
 
 /// Whether the name is reserved for an internal topic. Users cannot create such a topic.
@@ -120,7 +121,8 @@ fn next(epoch: LeaseEpoch) -> LeaseEpoch {
     LeaseEpoch(epoch.get().saturating_add(1))
 }
 
-/// The shards of one internal topic. Empty if the topic does not exist, or if the feature level does not have it.
+/// The shards of one internal topic. Empty if the topic does not exist, or if the feature level does not have
+/// it.
 pub(super) fn shards_of(image: &MetadataImage, topic: &str) -> impl Iterator<Item = TopicPartition> {
     let is_served = topic != TRANSACTIONS_TOPIC || image.feature_level >= TRANSACTIONS_LEVEL;
     let topic = image.topic(topic).filter(|topic| topic.internal && is_served);

@@ -7,9 +7,9 @@
 //!     │ init_producer        └──────────────────────────── join ──────────────────────────────────────┘ │
 //!     └─────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Only Kafka's newest protocol is supported (KIP-890): every transaction has its own producer epoch. The decision
-//! about a transaction raises the epoch, the markers carry the new one, and the next transaction uses it. So each
-//! late request of an ended transaction has an older epoch.
+//! Only Kafka's newest protocol is supported (KIP-890): every transaction has its own producer epoch. The
+//! decision about a transaction raises the epoch, the markers carry the new one, and the next transaction
+//! uses it. So each late request of an ended transaction has an older epoch.
 
 mod marker;
 pub mod records;

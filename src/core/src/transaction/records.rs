@@ -1,5 +1,5 @@
-//! The records of the internal topic `__transaction_state`, in Kafka's format: key version 0, value version 0 or 1.
-//! So Kafka's own tools can read the topic.
+//! The records of the internal topic `__transaction_state`, in Kafka's format: key version 0, value version 0
+//! or 1. So Kafka's own tools can read the topic.
 //!
 //! Values are written in version 1, which has tagged fields. Fields that only Thalweg stores have their own
 //! tags. Kafka's tools skip them.
@@ -36,7 +36,8 @@ mod tag {
 
 /// The maximum number of tagged fields. A newer version may write fields that this version does not know.
 const MAX_TAGS: usize = 64;
-/// The largest size of a topic in a value, without its name and partitions: two lengths and the count of tags.
+/// The largest size of a topic in a value, without its name and partitions: two lengths and the count of
+/// tags.
 const TOPIC_BYTES: usize = 8;
 const PARTITION_BYTES: usize = 4;
 

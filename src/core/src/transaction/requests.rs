@@ -1,7 +1,7 @@
 //! The decisions about calls that name a transactional id.
 //!
-//! Each function gets the id's state, the call and the time. It returns the state to store, if it changes, and how
-//! to answer. A repeated call gets the same answer, and changes nothing.
+//! Each function gets the id's state, the call and the time. It returns the state to store, if it changes,
+//! and how to answer. A repeated call gets the same answer, and changes nothing.
 
 use super::marker::Outcome;
 use super::records::partitions_bytes;
@@ -38,8 +38,8 @@ fn unchanged(identity: ProducerIdentity) -> Decided {
     Ok(Decision { next: None, answer: Answer::Producer(identity) })
 }
 
-/// Answers a caller whose epoch has ended, and the next one too. The answer is the one that it got or would have got
-/// before: its next call then learns that the server has aborted the next epoch.
+/// Answers a caller whose epoch has ended, and the next one too. The answer is the one that it got or would
+/// have got before: its next call then learns that the server has aborted the next epoch.
 fn successor(who: ProducerIdentity) -> Decided {
     unchanged(ProducerIdentity { epoch: ProducerEpoch(who.epoch.get().saturating_add(1)), ..who })
 }
@@ -142,7 +142,8 @@ pub struct Join {
 /// partitions in a record.
 ///
 /// Errors: `UNKNOWN_TRANSACTIONAL_ID`, `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT`, `TRANSACTION_ABORTED`,
-/// `INVALID_TRANSACTION_STATE` if the transaction has ended, and `INVALID_REQUEST` if it has too many partitions.
+/// `INVALID_TRANSACTION_STATE` if the transaction has ended, and `INVALID_REQUEST` if it has too many
+/// partitions.
 pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, now: Timestamp) -> Decided {
     let known = existing(known)?;
     let Join { who, partitions, metadata_version } = join;

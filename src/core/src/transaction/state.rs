@@ -74,8 +74,8 @@ impl TransactionState {
     }
 }
 
-/// Why the epoch of a transactional id was raised last. The holder of the epoch before learns it. The numbers are
-/// stored.
+/// Why the epoch of a transactional id was raised last. The holder of the epoch before learns it. The numbers
+/// are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum EpochChange {
@@ -120,19 +120,19 @@ pub type TransactionPartitions = BTreeMap<TopicName, BTreeSet<PartitionId>>;
 /// The state of one transactional id, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionMetadata {
-    /// The producer's identity. In `Ongoing` that of the transaction, and in `Prepare*` that of its markers: one
-    /// epoch higher.
+    /// The producer's identity. In `Ongoing` that of the transaction, and in `Prepare*` that of its markers:
+    /// one epoch higher.
     pub producer: ProducerIdentity,
     /// In `Prepare*`, if the epochs of the producer id are used up: the producer id of the next transaction.
     pub next_producer_id: ProducerId,
-    /// The identity before the current one. A call that names it is late, or is repeated because its answer was
-    /// lost.
+    /// The identity before the current one. A call that names it is late, or is repeated because its answer
+    /// was lost.
     pub last: ProducerIdentity,
     /// What ended `last`.
     pub change: EpochChange,
-    /// If the server has aborted `last`: the newest epoch of the same producer id that the producer ended itself,
-    /// and how. The server has aborted all epochs after it. The producer may never have used them, because a new
-    /// owner of the shard takes the next transaction for open.
+    /// If the server has aborted `last`: the newest epoch of the same producer id that the producer ended
+    /// itself, and how. The server has aborted all epochs after it. The producer may never have used them,
+    /// because a new owner of the shard takes the next transaction for open.
     pub earlier: Option<(ProducerEpoch, Outcome)>,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
@@ -140,8 +140,8 @@ pub struct TransactionMetadata {
     pub state: TransactionState,
     /// The partitions of the transaction. Empty in `Empty` and `Complete*`.
     pub partitions: TransactionPartitions,
-    /// The newest metadata in which a partition's leader found the partition. Only newer metadata can show that a
-    /// topic was deleted.
+    /// The newest metadata in which a partition's leader found the partition. Only newer metadata can show
+    /// that a topic was deleted.
     pub metadata_version: MetadataVersion,
     /// When the state last changed.
     pub updated_at: Timestamp,
@@ -167,8 +167,8 @@ impl TransactionMetadata {
         }
     }
 
-    /// The identity that the producer uses now. In `Prepare*` that of the next transaction. `None` if the epochs
-    /// were used up when no other producer id was available.
+    /// The identity that the producer uses now. In `Prepare*` that of the next transaction. `None` if the
+    /// epochs were used up when no other producer id was available.
     pub fn current(&self) -> Option<ProducerIdentity> {
         if self.next_producer_id.is_some() {
             return Some(ProducerIdentity::first(self.next_producer_id));
@@ -218,8 +218,8 @@ impl TransactionMetadata {
         is_idle && now.millis_since(self.updated_at) >= retention_ms
     }
 
-    /// The state after the decision about an open transaction. `fresh` is the next producer id if the epochs are
-    /// used up. Without one, the next call that has a producer id replaces it.
+    /// The state after the decision about an open transaction. `fresh` is the next producer id if the epochs
+    /// are used up. Without one, the next call that has a producer id replaces it.
     pub(super) fn decide(
         &self,
         outcome: Outcome,
@@ -272,8 +272,8 @@ impl TransactionMetadata {
         })
     }
 
-    /// The state with the next epoch, or with the first epoch of `fresh` if the epochs are used up. Only without
-    /// an open transaction.
+    /// The state with the next epoch, or with the first epoch of `fresh` if the epochs are used up. Only
+    /// without an open transaction.
     pub(super) fn with_next_epoch(
         &self,
         state: TransactionState,

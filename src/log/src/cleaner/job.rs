@@ -132,8 +132,8 @@ impl CleanJob {
         self.log.0.topic_partition()
     }
 
-    /// Whether replaced segments come faster than their disk space can be freed without delaying producers. The
-    /// caller should then call [`super::Pace::slow_down`].
+    /// Whether replaced segments come faster than their disk space can be freed without delaying producers.
+    /// The caller should then call [`super::Pace::slow_down`].
     pub fn is_freeing_behind(&self) -> bool {
         self.log.0.is_freeing_behind()
     }

@@ -95,7 +95,8 @@ impl Pace {
         self.share
     }
 
-    /// Falls to the smallest share. For delays that the comparison cannot see, because they go on in the pauses.
+    /// Falls to the smallest share. For delays that the comparison cannot see, because they go on in the
+    /// pauses.
     pub fn slow_down(&mut self) {
         self.share = MIN_SHARE;
     }

@@ -111,8 +111,8 @@ impl Log {
         Ok(base)
     }
 
-    /// Writes a batch that was checked. `marker` is the content of a control batch. Returns whether the caller must
-    /// request a sync.
+    /// Writes a batch that was checked. `marker` is the content of a control batch. Returns whether the
+    /// caller must request a sync.
     pub(super) fn write_as_leader(
         &self,
         mut appender: MutexGuard<'_, Appender>,

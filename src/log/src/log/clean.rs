@@ -115,7 +115,8 @@ impl Log {
             || self.was_compacted.load(Ordering::Acquire)
     }
 
-    /// Whether producers use the disk, and deleted files come faster than they can be freed without delaying them.
+    /// Whether producers use the disk, and deleted files come faster than they can be freed without delaying
+    /// them.
     pub(crate) fn is_freeing_behind(&self) -> bool {
         self.volume.is_syncing() && self.volume.reclaimer.is_behind()
     }

@@ -1,9 +1,9 @@
 //! Records that were stable, and that a recovery cut off because they follow a damaged batch.
 //!
-//! The log must end at the damage, so that it can be completed from another replica. But there may be no other copy.
-//! So the bytes are kept in files named `OFFSET.STABLE.cut` in the partition's folder, and a repair can append the intact
-//! batches again. When the log is complete, the files are renamed to `OFFSET.N.damaged` and never read again. Only a
-//! user or the deletion of the partition removes them.
+//! The log must end at the damage, so that it can be completed from another replica. But there may be no
+//! other copy. So the bytes are kept in files named `OFFSET.STABLE.cut` in the partition's folder, and a
+//! repair can append the intact batches again. When the log is complete, the files are renamed to
+//! `OFFSET.N.damaged` and never read again. Only a user or the deletion of the partition removes them.
 
 use super::open::end_of;
 use super::{Log, LogMode};
@@ -82,8 +82,8 @@ pub(super) fn keep(location: &Location, segment: &Segment, position: u64, file: 
     copy().inspect_err(|_| drop(storage.remove_file(&path)))
 }
 
-/// Keeps the records of the commit journal that do not continue a log that ends at `end`, because the journal is emptied
-/// next. Adds the new files to `files`. A full disk must not prevent the log from opening.
+/// Keeps the records of the commit journal that do not continue a log that ends at `end`, because the journal
+/// is emptied next. Adds the new files to `files`. A full disk must not prevent the log from opening.
 pub(super) fn keep_journaled(
     location: &Location,
     journaled: &[JournaledRecords],
@@ -144,8 +144,8 @@ impl Log {
         Ok(self.cut_run(|run| run.from > after)?.map(|run| run.from))
     }
 
-    /// Moves the log's end to `to`, because the records up to there are lost. Their offsets are then not used again.
-    /// They count as a missing segment: a read fails and names them. The log must follow in `epoch`.
+    /// Moves the log's end to `to`, because the records up to there are lost. Their offsets are then not used
+    /// again. They count as a missing segment: a read fails and names them. The log must follow in `epoch`.
     pub fn skip_lost(&self, to: Offset, epoch: LeaderEpoch) -> Result<(), AppendError> {
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         let (from, config) = (self.log_end_offset(), self.config());
@@ -183,7 +183,8 @@ impl Log {
         self.store_end()
     }
 
-    /// Makes all records stable, and stores the log's end as its recovery point. A recovery accepts a gap only below that.
+    /// Makes all records stable, and stores the log's end as its recovery point. A recovery accepts a gap
+    /// only below that.
     pub fn store_end(&self) -> Result<(), AppendError> {
         self.flush()?;
         self.persist_epochs()?;

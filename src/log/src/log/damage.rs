@@ -386,8 +386,9 @@ impl SegmentRepair {
     }
 
     /// Continues without another replica. Adds the intact batches of the damaged segment from
-    /// [`next_offset`](SegmentRepair::next_offset) up to the next damage. If there is none, gives up the records up to the
-    /// next intact batch, and returns their offsets. Readers skip them like compacted records.
+    /// [`next_offset`](SegmentRepair::next_offset) up to the next damage. If there is none, gives up the
+    /// records up to the next intact batch, and returns their offsets. Readers skip them like compacted
+    /// records.
     pub fn continue_alone(&mut self) -> Result<Option<Range<Offset>>, ReadError> {
         let (start, old) = (self.next, Arc::clone(&self.old));
         let epochs = self.log.appender().epochs.epochs().clone();
@@ -424,7 +425,8 @@ impl SegmentRepair {
         // One batch spans at most this many offsets.
         let gap_end = gap_end.min(start.advance(i32::MAX.into()));
         self.append(&empty_batch(start, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
-        // A transaction stays aborted, even if its marker is dropped. If the old index is lost too, nothing is known.
+        // A transaction stays aborted, even if its marker is dropped. If the old index is lost too, nothing
+        // is known.
         let mut aborted = Vec::new();
         let _ = old.aborted_between(start, Offset(i64::MAX), |entry| aborted.push(entry));
         if let Some(new) = &mut self.new {
@@ -471,8 +473,8 @@ impl Drop for SegmentRepair {
     }
 }
 
-/// Checks one stored batch. Returns the offset after it. The checksum does not cover the leader epoch, so that is
-/// compared with the log's list of epochs.
+/// Checks one stored batch. Returns the offset after it. The checksum does not cover the leader epoch, so
+/// that is compared with the log's list of epochs.
 fn check(batch: &BatchRef<'_>, epochs: &LeaderEpochs) -> Result<Offset, String> {
     batch.verify().map_err(|error| error.to_string())?;
     let (found, expected) = (batch.header.leader_epoch, epochs.epoch_at(batch.header.base_offset));

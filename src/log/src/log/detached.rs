@@ -1,7 +1,8 @@
-//! Takes old segments out of a log, and deletes their files: at once, or with pauses while producers use the disk.
+//! Takes old segments out of a log, and deletes their files: at once, or with pauses while producers use the
+//! disk.
 //!
-//! The next start deletes files that are left at a stop or a crash, if the new log start was stored. Otherwise
-//! they are segments of the log again, until retention removes them.
+//! The next start deletes files that are left at a stop or a crash, if the new log start was stored.
+//! Otherwise they are segments of the log again, until retention removes them.
 
 use super::flush::SyncPosition;
 use super::{Appender, Lifecycle, Log};
@@ -106,8 +107,8 @@ impl Log {
         })
     }
 
-    /// Deletes the files of the oldest segment that was taken out of the log. Returns whether more are left. The
-    /// caller holds the maintenance lock. `reclaim` gives the open file to the reclaimer.
+    /// Deletes the files of the oldest segment that was taken out of the log. Returns whether more are left.
+    /// The caller holds the maintenance lock. `reclaim` gives the open file to the reclaimer.
     fn delete_oldest_detached(
         &self,
         reclaim: fn(&Reclaimer, Arc<Segment>, Arc<dyn LogFile>),

@@ -252,8 +252,8 @@ impl Log {
         }
     }
 
-    /// Requests a sync if the oldest unsynced record is older than `flush.ms`. Call this for each log that is taken
-    /// from the registry's cached logs. The log returns to them until it is synced.
+    /// Requests a sync if the oldest unsynced record is older than `flush.ms`. Call this for each log that is
+    /// taken from the registry's cached logs. The log returns to them until it is synced.
     pub(crate) fn flush_if_due(&self, now: Timestamp) {
         let mut appender = self.appender();
         appender.is_listed_as_cached = false;
@@ -307,8 +307,8 @@ impl Log {
         self.volume.file_room.make_room(&*self.location.storage);
     }
 
-    /// Closes the log's files: those that were not used since the last call or the last checkpoint, or all of them.
-    /// Unsynced records are synced first.
+    /// Closes the log's files: those that were not used since the last call or the last checkpoint, or all of
+    /// them. Unsynced records are synced first.
     pub(crate) fn close_files(&self, in_use: bool) {
         let segments = self.segments();
         if !segments.iter().any(|segment| segment.is_open()) {
@@ -381,7 +381,8 @@ impl Log {
     }
 
     /// Refuses later appends, and writes what the next start needs. In a batch, it leaves out what can be
-    /// read from a tiny active segment. Returns whether it left out nothing, or `None` if the log was not open.
+    /// read from a tiny active segment. Returns whether it left out nothing, or `None` if the log was not
+    /// open.
     fn store_state(&self, batch: Option<&BatchedStorage>) -> Result<Option<bool>, StorageError> {
         let storage: &dyn Storage = match batch {
             Some(batch) => batch,

@@ -33,8 +33,8 @@ impl Log {
         })
     }
 
-    /// Like [`Log::append_marker`], but leaves the sync to the next append, so that one sync covers both. If no append
-    /// follows, call [`Log::request_flush`], unless the log has `write.caching`.
+    /// Like [`Log::append_marker`], but leaves the sync to the next append, so that one sync covers both. If
+    /// no append follows, call [`Log::request_flush`], unless the log has `write.caching`.
     pub fn append_marker_before_records(
         &self,
         marker: &EndMarker,
@@ -83,7 +83,8 @@ impl Log {
         if !duplicate {
             let stamped = stamp(&batch, base, epoch, config.message_timestamp_type, wall);
             let wants_flush = self.write_as_leader(appender, &config, &stamped, Some(&marker), now)?;
-            // With `write.caching`, this is the sync of `flush.messages`, which the caller does not know about.
+            // With `write.caching`, this is the sync of `flush.messages`, which the caller does not know
+            // about.
             if wants_flush && (flush == Flush::Now || config.write_caching) {
                 self.request_flush();
             }

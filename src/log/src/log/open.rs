@@ -81,7 +81,8 @@ impl Log {
         let OpenLog { location, config, now, .. } = &open;
         let mut report = RecoveryReport::default();
         let (mut segments, lost_aborts) = find_segments(&open, &mut report.cut_files)?;
-        // After a crash, the file that the foreign one replaced may have had records above the recovery point.
+        // After a crash, the file that the foreign one replaced may have had records above the recovery
+        // point.
         let lacks_end = foreign::mark(&open, &mut segments) && !open.clean;
         let trusted = if open.clean { trusted_end(&segments, open.recovery_point) } else { None };
         let recovery_point = open.recovery_point.unwrap_or(Offset::ZERO);
@@ -320,7 +321,8 @@ fn find_segments(
         segments.push(Arc::new(segment));
     }
     // A crash or a full disk during a roll may leave an empty last segment. It is not needed, and may be
-    // inside the range of another segment. But after an empty segment for lost records, it shows where they end.
+    // inside the range of another segment. But after an empty segment for lost records, it shows where they
+    // end.
     while let [.., before, last] = &segments[..]
         && last.size() == 0
         && !(before.size() == 0 && Some(last.base()) <= open.recovery_point)
@@ -482,8 +484,8 @@ fn open_epochs(
         }
         Err(err) => return Err(err.into()),
     };
-    // From `scanned_from` on the scan is right, and below it the file is right. In a damaged part, the file knows
-    // where an epoch began.
+    // From `scanned_from` on the scan is right, and below it the file is right. In a damaged part, the file
+    // knows where an epoch began.
     let is_unread =
         |epoch: &&EpochStart| found.damaged.iter().any(|part| part.offsets.contains(&epoch.start));
     let mut starts: Vec<_> =
@@ -494,8 +496,8 @@ fn open_epochs(
         epochs.assign(start.epoch, start.start);
     }
     epochs.truncate_from_end(found.end);
-    // Epochs from the recovery point on were only in memory before the crash, and may stay there. So the recovery of
-    // thousands of logs need not create a file for each.
+    // Epochs from the recovery point on were only in memory before the crash, and may stay there. So the
+    // recovery of thousands of logs need not create a file for each.
     if let Some(mut file) = known
         && let Some(new) = epochs.entries().strip_prefix(file.epochs().entries())
         && new.first().is_none_or(|first| first.start >= recovery_point)

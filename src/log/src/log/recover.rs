@@ -79,8 +79,8 @@ pub(super) struct RecoveryInput {
 
 /// Scans the segments, starting with the one that contains the recovery point. The log is cut at the first
 /// damage in a segment that was not completely stable, because offsets must not have holes. A damaged segment
-/// that was completely stable stays, and is later copied again from another replica. If stable records are cut off,
-/// their bytes are [kept](cut).
+/// that was completely stable stays, and is later copied again from another replica. If stable records are
+/// cut off, their bytes are [kept](cut).
 ///
 /// Inside a segment offsets may be missing: compaction removed the batches, here or on the replica from which
 /// they were copied. The topic's policy does not show this: it may have changed. Damage by the disk leaves
@@ -162,8 +162,8 @@ pub(super) fn recover(
         }
         scanned.push((base, scan.has_control_batches));
         write_again(&segment, &scan, journaled)?;
-        // The small index of the active segment stays in memory, as it does after appends. Its files do not count until
-        // they are written again.
+        // The small index of the active segment stays in memory, as it does after appends. Its files do not
+        // count until they are written again.
         if !is_last || scan.damage.is_some() || scan.size > SMALL_SEGMENT_BYTES {
             store_index(location, &segment, is_last || scan.damage.is_some());
         }

@@ -120,7 +120,8 @@ impl Log {
         self.segments().iter().for_each(|segment| segment.make_younger(by_ms));
     }
 
-    /// Sets the modification time of every segment to the time of its last write. Returns whether that succeeded.
+    /// Sets the modification time of every segment to the time of its last write. Returns whether that
+    /// succeeded.
     pub(crate) fn rewrite_file_times(&self, now: Moment) -> bool {
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         if matches!(self.lifecycle(), Lifecycle::Closed | Lifecycle::Deleted) {
@@ -184,7 +185,8 @@ impl Log {
 ///
 /// Producers choose the timestamps, so a timestamp can only keep a segment longer. The segment stays while
 /// its latest timestamp is within the limit and not in the future. This keeps records that a broker wrote
-/// while its clock was behind. The steady clock may be behind too, so the later clock says what the future is.
+/// while its clock was behind. The steady clock may be behind too, so the later clock says what the future
+/// is.
 fn is_expired(segment: &Segment, moment: Moment, limit: i64) -> Result<bool, ReadError> {
     let now = moment.steady;
     if now.millis_since(segment.last_written(now)) <= limit {

@@ -93,7 +93,8 @@ impl Log {
         appender.first_written = None;
         self.set_segments(segments);
         if config.cleanup_compact {
-            // Compaction takes only stable segments. With write caching nothing else would sync this one soon.
+            // Compaction takes only stable segments. With write caching nothing else would sync this one
+            // soon.
             self.request_flush();
         }
         tracing::debug!(partition = %self.topic_partition(), base = %base, "rolled a new segment");

@@ -5,11 +5,12 @@
 //!                   └─ the last stable offset is not above its first offset ─┘
 //! ```
 //! After a restart or a truncation, a transaction that was committed before the newest producer snapshot
-//! counts as decided, whether or not its marker is below the high watermark. This is safe for readers: a coordinator
-//! never changes the result of a transaction after it has sent the first marker. Compaction waits for these markers,
-//! because it would remove older values that readers need if a marker is truncated. An aborted transaction stays
-//! undecided until the high watermark passes its marker, because an operator can abort one without the
-//! coordinator, and that marker may be lost. The index of aborted transactions identifies them.
+//! counts as decided, whether or not its marker is below the high watermark. This is safe for readers: a
+//! coordinator never changes the result of a transaction after it has sent the first marker. Compaction waits
+//! for these markers, because it would remove older values that readers need if a marker is truncated. An
+//! aborted transaction stays undecided until the high watermark passes its marker, because an operator can
+//! abort one without the coordinator, and that marker may be lost. The index of aborted transactions
+//! identifies them.
 
 use crate::producer_state::{EndedTransaction, ProducerStates};
 use std::collections::BTreeMap;
@@ -73,8 +74,8 @@ impl Undecided {
         self.update(open, ended, Offset::ZERO);
     }
 
-    /// Notes that the producers of a log that ends at `end` were read from a snapshot, which does not list the
-    /// transactions that ended before it.
+    /// Notes that the producers of a log that ends at `end` were read from a snapshot, which does not list
+    /// the transactions that ended before it.
     pub fn note_restored(&self, producers: &ProducerStates, end: Offset) {
         let has_markers = producers.iter().any(|producer| producer.coordinator_epoch >= 0);
         self.unknown_commits_end.store(if has_markers { end.get() } else { 0 }, Ordering::Release);

@@ -1,12 +1,13 @@
 //! Keeps the age of segments over a restart if the machine's clock was behind.
 //!
-//! After a start, the modification times of the files give the age of the segments. A clock that is behind makes
-//! them too old, and retention would delete records early. So each data directory notes in a file how far the clock
-//! was behind, and the next start counts every segment as that much younger. When the clock is right again,
-//! the modification times are corrected, and then the note is removed. Older versions ignore the file.
+//! After a start, the modification times of the files give the age of the segments. A clock that is behind
+//! makes them too old, and retention would delete records early. So each data directory notes in a file how
+//! far the clock was behind, and the next start counts every segment as that much younger. When the clock is
+//! right again, the modification times are corrected, and then the note is removed. Older versions ignore the
+//! file.
 //!
-//! Somebody else may set the times too, by copying the directory on a machine with any clock. An empty file with a fixed
-//! modification time shows that. The age of all segments then starts again.
+//! Somebody else may set the times too, by copying the directory on a machine with any clock. An empty file
+//! with a fixed modification time shows that. The age of all segments then starts again.
 
 use super::LogManager;
 use super::dir::DataDir;
@@ -83,9 +84,9 @@ impl ClockLag {
 }
 
 impl LogManager {
-    /// Compares the machine's clock with the latest of all known clocks, and notes on the disk if it is or was behind.
-    /// A clock that jumps forward may have been behind until then. Call this several times a second, and before
-    /// [`LogManager::close`]. Does file I/O only if the lag has grown.
+    /// Compares the machine's clock with the latest of all known clocks, and notes on the disk if it is or
+    /// was behind. A clock that jumps forward may have been behind until then. Call this several times a
+    /// second, and before [`LogManager::close`]. Does file I/O only if the lag has grown.
     pub fn compare_clock(&self, machine: Timestamp, latest: Moment) {
         let machine = machine.millis_since(latest.steady);
         let now = Clocks { machine, latest: latest.wall.millis_since(latest.steady).max(machine).max(0) };
@@ -116,8 +117,8 @@ impl LogManager {
         }
     }
 
-    /// Corrects the modification times of `logs`, which are all logs, if the clock is right again. A later call removes
-    /// the notes.
+    /// Corrects the modification times of `logs`, which are all logs, if the clock is right again. A later
+    /// call removes the notes.
     pub(super) fn end_clock_lag(&self, logs: &[Arc<Log>], now: Moment) {
         let mut state = self.clock_lag();
         match state.file_times {
@@ -170,8 +171,8 @@ impl LogManager {
     }
 }
 
-/// Whether the files of a directory got new modification times, as in a copy. Creates the file that shows it, if it is
-/// missing.
+/// Whether the files of a directory got new modification times, as in a copy. Creates the file that shows it,
+/// if it is missing.
 fn has_changed_times(storage: &dyn Storage, dir: &Path) -> bool {
     match storage.open(&dir.join(TIME_CHECK), OpenMode::Read).and_then(|file| file.modified()) {
         Ok(time) => time.is_some_and(|time| time.millis_since(CHECK_TIME).saturating_abs() > TOLERANCE_MS),

@@ -118,9 +118,9 @@ impl LogManager {
         let synced = self.storage.sync_dir(dir.path());
         partitions.iter().for_each(|partition| dir.volume.forget(partition));
         dir.volume.queue.wake();
-        // The checkpoints have a line for each log, so they are written once for many deletions. Until then, the renamed
-        // folder tells the next start that a log was deleted and not lost, unless its name is cut. A new log with this
-        // name is created only after these files are correct.
+        // The checkpoints have a line for each log, so they are written once for many deletions. Until then,
+        // the renamed folder tells the next start that a log was deleted and not lost, unless its name is
+        // cut. A new log with this name is created only after these files are correct.
         dir.volume.note_deleted();
         let is_cut = |partition: &&TopicPartition| deleted_name(partition, [0; 16]).len() >= MAX_NAME;
         if partitions.iter().any(is_cut) {
@@ -221,8 +221,8 @@ impl LogManager {
         self.remove(due, now);
     }
 
-    /// Deletes folders. A folder stays while the checkpoints contain its log. Without the folder, the next start
-    /// would count the log as lost.
+    /// Deletes folders. A folder stays while the checkpoints contain its log. Without the folder, the next
+    /// start would count the log as lost.
     fn remove(&self, mut due: Vec<DeletedFolder>, now: Timestamp) {
         // Wait for a deletion that has renamed its folders, but not yet noted that.
         drop(self.changes.lock().unwrap_or_else(PoisonError::into_inner));

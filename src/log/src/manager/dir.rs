@@ -197,8 +197,8 @@ impl DataDir {
             let done = batch.finish(self.path(), threads, write);
             written?;
             if done.map_err(|err| StorageError::io("sync", self.path(), err))?.is_some() {
-                // The records are on the disk already. The sync of each file reports errors that the kernel noted
-                // before the batch.
+                // The records are on the disk already. The sync of each file reports errors that the kernel
+                // noted before the batch.
                 return for_all(logs, threads, |log| log.flush());
             }
         }

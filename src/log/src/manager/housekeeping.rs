@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use thalweg_core::{Moment, Timestamp};
 
-/// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000 logs that
-/// have records, the interval between two checkpoints is therefore longer than the default.
+/// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000
+/// logs that have records, the interval between two checkpoints is therefore longer than the default.
 const LINES_PER_MS: usize = 4;
 
 /// When each kind of work last ran.
@@ -42,13 +42,14 @@ impl LogManager {
         }
     }
 
-    /// Ends periodic work that is in progress, because the broker stops. What is left is done when the logs are closed.
+    /// Ends periodic work that is in progress, because the broker stops. What is left is done when the logs
+    /// are closed.
     pub fn interrupt_housekeeping(&self) {
         self.interrupted.store(true, Ordering::Release);
     }
 
-    /// Writes leader epochs that are only in memory. After a restart of the broker, every partition with a new record
-    /// has one.
+    /// Writes leader epochs that are only in memory. After a restart of the broker, every partition with a
+    /// new record has one.
     fn persist_epochs(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| log.has_unwritten_epochs());
         let persist = |log: &Arc<Log>| {
@@ -128,7 +129,8 @@ impl LogManager {
             }
             let written = [
                 if checkpoint { volume.write_recovery_points() } else { Ok(()) },
-                // The files of removed segments may still be there. A crash must not bring their records back.
+                // The files of removed segments may still be there. A crash must not bring their records
+                // back.
                 if checkpoint || has_removed { volume.write_log_starts() } else { Ok(()) },
                 if checkpoint { volume.write_first_batches() } else { Ok(()) },
                 if high_watermark { volume.write_high_watermarks() } else { Ok(()) },

@@ -276,8 +276,8 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == LOG_EXTENSION)
 }
 
-/// Dates all segments in a folder in the future. Their age then counts from the next round of retention, whatever the
-/// clock shows now.
+/// Dates all segments in a folder in the future. Their age then counts from the next round of retention,
+/// whatever the clock shows now.
 fn restart_retention(storage: &dyn Storage, folder: &Path) -> io::Result<()> {
     let files = storage.list(folder)?.into_iter().map(|entry| folder.join(entry.name));
     let mut segments = files.filter(|path| is_segment(path));

@@ -31,8 +31,9 @@ pub(crate) struct IntactBatches<'a> {
 }
 
 impl<'a> IntactBatches<'a> {
-    /// Reads these `bytes` of a file. They begin with the first of `offsets`. A batch above `offsets` must follow the
-    /// previous one without a gap. `may_have_gaps` says whether the records may have been compacted.
+    /// Reads these `bytes` of a file. They begin with the first of `offsets`. A batch above `offsets` must
+    /// follow the previous one without a gap. `may_have_gaps` says whether the records may have been
+    /// compacted.
     pub fn new(
         file: &'a dyn LogFile,
         bytes: Range<u64>,

@@ -87,8 +87,8 @@ impl Segment {
         }
     }
 
-    /// Replaces an unknown time by the present one, and corrects the modification time of the file. Returns whether that
-    /// succeeded. If not, the next call tries again. Must not run at the same time as an append.
+    /// Replaces an unknown time by the present one, and corrects the modification time of the file. Returns
+    /// whether that succeeded. If not, the next call tries again. Must not run at the same time as an append.
     pub fn correct_file_time(&self, now: Moment) -> bool {
         let age = now.steady.millis_since(self.last_written(now.steady));
         if self.size() == 0 || !self.last_write.differs.swap(false, Ordering::Relaxed) {

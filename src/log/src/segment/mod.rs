@@ -188,8 +188,8 @@ impl Segment {
         self.has_damaged_batch.store(true, Ordering::Relaxed);
     }
 
-    /// Scans the headers in the segment's `file` from `position` on. After [`Segment::distrust_headers`], the scan
-    /// also checks the checksums.
+    /// Scans the headers in the segment's `file` from `position` on. After [`Segment::distrust_headers`], the
+    /// scan also checks the checksums.
     pub fn scan_headers<'a>(&self, file: &'a dyn LogFile, position: u64) -> BatchScan<'a> {
         match self.has_damaged_batch.load(Ordering::Relaxed) {
             true => BatchScan::checked(file, position, self.size()),

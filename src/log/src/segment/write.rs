@@ -25,7 +25,8 @@ impl Segment {
             return;
         }
         let step = config.reserve_step(size);
-        // Many partitions never fill their first block. Reserved space would have to be released again for each.
+        // Many partitions never fill their first block. Reserved space would have to be released again for
+        // each.
         if size + len <= BLOCK_BYTES && step > BLOCK_BYTES {
             return;
         }

@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_core::Timestamp;
 
-/// A storage whose syncs do nothing and whose renames wait. [`BatchedStorage::finish`] makes everything stable:
+/// A storage whose syncs do nothing and whose renames wait. [`BatchedStorage::finish`] makes everything
+/// stable:
 ///
 /// ```text
 ///   write files ─► sync all ─► rename them ─► sync all
 /// ```
-/// So a state file that is replaced by a rename has its old or its new content after a crash, as without a batch.
+/// So a state file that is replaced by a rename has its old or its new content after a crash, as without a
+/// batch.
 #[derive(Debug)]
 pub(crate) struct BatchedStorage {
     storage: Arc<dyn Storage>,
@@ -25,8 +27,8 @@ impl BatchedStorage {
         BatchedStorage { storage, renames: Mutex::default() }
     }
 
-    /// Runs `write`, and makes everything below `dir` stable that it has written. Returns `None` without a call of
-    /// `write` if the storage does not support batches. Up to `threads` threads rename the files.
+    /// Runs `write`, and makes everything below `dir` stable that it has written. Returns `None` without a
+    /// call of `write` if the storage does not support batches. Up to `threads` threads rename the files.
     pub fn finish(&self, dir: &Path, threads: usize, write: impl FnOnce()) -> io::Result<Option<()>> {
         let Some(batch) = self.storage.begin_batch(dir)? else { return Ok(None) };
         write();

@@ -26,7 +26,8 @@ const OLDEST_FILE_TIME_MS: i64 = 1_577_836_800_000;
 
 /// The open files of this process that belong to logs.
 static OPEN_FILES: AtomicUsize = AtomicUsize::new(0);
-/// The most files that logs may have open: three quarters of what the process may open. `None` if there is no limit.
+/// The most files that logs may have open: three quarters of what the process may open. `None` if there is no
+/// limit.
 static MAX_OPEN_FILES: LazyLock<Option<usize>> = LazyLock::new(|| {
     let limit = getrlimit(Resource::Nofile).current?;
     Some(usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX))

@@ -140,7 +140,8 @@ fn c11_no_damage_of_a_closed_segment_is_skipped_and_another_copy_repairs_it() {
     }
 }
 
-/// The checksum of a batch does not cover its leader epoch. A follower with a wrong one could truncate too much.
+/// The checksum of a batch does not cover its leader epoch. A follower with a wrong one could truncate too
+/// much.
 #[test]
 fn c11_a_flipped_leader_epoch_is_found_by_the_scan_and_repaired() {
     let whole = filled();

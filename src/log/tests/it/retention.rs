@@ -196,7 +196,8 @@ fn timestamps_save_such_records_also_after_a_start_with_a_clock_that_is_a_little
     assert_eq!(broker.left(Moment { steady: later(WEEK + 1), wall: later(WEEK + HOUR) }), 0);
 }
 
-/// Brokers that imported records at `NOW` with a clock that was 30 days behind. Each has learned that in another way.
+/// Brokers that imported records at `NOW` with a clock that was 30 days behind. Each has learned that in
+/// another way.
 fn brokers_with_a_late_clock() -> [Broker; 3] {
     let behind = later(-30 * DAY);
     let started_behind = || {

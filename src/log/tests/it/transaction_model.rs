@@ -302,8 +302,8 @@ impl Machine {
         };
         let least = expected(high_watermark, false);
         if self.was_reloaded {
-            // The high watermark may be lower than before a crash. Compaction may already have removed an aborted
-            // transaction whose marker it had passed.
+            // The high watermark may be lower than before a crash. Compaction may already have removed an
+            // aborted transaction whose marker it had passed.
             let decided = if log.config().cleanup_compact { self.committed.get() } else { high_watermark };
             assert!((least..=expected(decided, true)).contains(&stable), "{stable}, not from {least} on");
         } else {

@@ -130,7 +130,8 @@ impl Server {
         });
     }
 
-    /// While the provider is away, it closes each connection at once. It keeps its port, so that nobody else takes it.
+    /// While the provider is away, it closes each connection at once. It keeps its port, so that nobody else
+    /// takes it.
     pub fn set_away(&self, is_away: bool) {
         self.is_away.store(is_away, Ordering::SeqCst);
     }

@@ -12,14 +12,14 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 /// The pause is at least this many times as long as saving took. The metadata of a large cluster has several
 /// megabytes.
 const PAUSE_FACTOR: u32 = 20;
-/// The pause is at least this long for each partition of the cluster. Producers wait while the disk writes a large file,
-/// and this keeps that below one per cent of the time.
+/// The pause is at least this long for each partition of the cluster. Producers wait while the disk writes a
+/// large file, and this keeps that below one per cent of the time.
 const PAUSE_FOR_EACH_PARTITION: Duration = Duration::from_micros(250);
 /// The longest pause that the number of partitions causes.
 const LONGEST_PAUSE_FOR_SIZE: Duration = Duration::from_secs(60);
 
-/// Saves the metadata that the partitions here have reached: at once after a change, unless a pause is still running.
-/// The broker saves it once more when it stops.
+/// Saves the metadata that the partitions here have reached: at once after a change, unless a pause is still
+/// running. The broker saves it once more when it stops.
 pub async fn save_metadata(replicas: Arc<ReplicaManager>, shutdown: Shutdown) -> Result<(), JoinError> {
     let mut versions = replicas.watch();
     versions.mark_changed();

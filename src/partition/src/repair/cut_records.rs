@@ -1,5 +1,6 @@
-//! Restores records from `.cut` files if no replica has them in its log. Crash recovery truncates a log at a damaged
-//! batch and saves the later records in such a file. This module appends them again from the files of all replicas.
+//! Restores records from `.cut` files if no replica has them in its log. Crash recovery truncates a log at a
+//! damaged batch and saves the later records in such a file. This module appends them again from the files of
+//! all replicas.
 
 use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
@@ -12,9 +13,9 @@ use thalweg_core::{BrokerId, LeaderEpoch};
 use thalweg_log::{AppendError, Log};
 use thalweg_runtime::blocking;
 
-/// Appends the records that recoveries have cut off, up to the first one that no replica has. A partition with a single
-/// replica continues after such records, and reports them as damaged. With more replicas that would stop the followers.
-/// `answered` are the other replicas that can be asked.
+/// Appends the records that recoveries have cut off, up to the first one that no replica has. A partition
+/// with a single replica continues after such records, and reports them as damaged. With more replicas that
+/// would stop the followers. `answered` are the other replicas that can be asked.
 pub async fn append_again(
     engine: &Arc<Engine>,
     partition: &Arc<Partition>,

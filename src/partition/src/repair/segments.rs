@@ -15,8 +15,8 @@ use tokio::time::Instant;
 /// How long other replicas have to answer before damaged records are dropped. They may be starting too.
 const WAIT_BEFORE_DROP: Duration = Duration::from_secs(20);
 
-/// Replaces the damaged segments of a log, one after the other. Returns whether no damage is left. `begun` is the
-/// time of the first attempt.
+/// Replaces the damaged segments of a log, one after the other. Returns whether no damage is left. `begun` is
+/// the time of the first attempt.
 pub async fn replace_damaged(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: Instant) -> bool {
     let log = partition.log();
     let subject = partition.topic_partition().to_string();
@@ -91,7 +91,8 @@ async fn copy(
     blocking::run(move || repair.finish()).await.unwrap_or(Ok(())).map(|()| true)
 }
 
-/// Adds the next intact records of the damaged segment, or gives up the next damaged ones. `None` if the copy is lost.
+/// Adds the next intact records of the damaged segment, or gives up the next damaged ones. `None` if the copy
+/// is lost.
 async fn continue_alone(partition: &Partition, repair: Option<SegmentRepair>) -> Option<SegmentRepair> {
     let mut repair = repair?;
     let step = blocking::run(move || repair.continue_alone().map(|dropped| (repair, dropped)));

@@ -82,8 +82,8 @@ fn answer(
         return Ok(answer);
     }
     if offset >= at.log_end {
-        // A recovery may have cut off these records, because an earlier batch was damaged. `next_offset` stays, because
-        // the log does not have them.
+        // A recovery may have cut off these records, because an earlier batch was damaged. `next_offset`
+        // stays, because the log does not have them.
         answer.record_batches = log.read_cut(offset).map_err(|error| errors::of_storage(&error))?.into();
         return Ok(answer);
     }

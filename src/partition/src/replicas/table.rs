@@ -1,5 +1,5 @@
-//! The partitions on this broker, by topic name. Lookups share the table. Each change replaces it by a new one
-//! that shares all other entries.
+//! The partitions on this broker, by topic name. Lookups share the table. Each change replaces it by a new
+//! one that shares all other entries.
 
 use super::partition::Partition;
 use imbl::{HashMap, OrdSet};

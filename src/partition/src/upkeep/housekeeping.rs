@@ -12,8 +12,8 @@ use tokio::task::JoinError;
 /// How often topics with write caching are checked for `flush.ms`. That setting is no more precise than this.
 const FLUSH_TICK: Duration = Duration::from_millis(250);
 
-/// Requests the flushes that `flush.ms` asks for, and lets the logs note if the machine's clock is behind. The committers
-/// do the flushes.
+/// Requests the flushes that `flush.ms` asks for, and lets the logs note if the machine's clock is behind.
+/// The committers do the flushes.
 pub async fn flush_due(
     replicas: Arc<ReplicaManager>,
     clock: Arc<ClusterClock>,

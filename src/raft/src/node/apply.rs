@@ -101,8 +101,8 @@ impl<S: RaftStore, M: StateMachine, T: Transport> Core<S, M, T> {
         HardState { commit: commit.max(stored.commit), ..stored }
     }
 
-    /// Takes a snapshot if enough was applied since the last one, and compacts the log. One call writes one part of
-    /// a large snapshot, so that commands are handled between the parts.
+    /// Takes a snapshot if enough was applied since the last one, and compacts the log. One call writes one
+    /// part of a large snapshot, so that commands are handled between the parts.
     pub(super) fn snapshot_if_due(&mut self) -> Result<(), RaftFailure> {
         if self.snapshot.is_none() && self.is_snapshot_due() {
             let Applied { index, term, .. } = self.applied;

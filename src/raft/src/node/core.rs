@@ -193,8 +193,8 @@ impl<S: RaftStore, M: StateMachine, T: Transport> Core<S, M, T> {
         Ok(())
     }
 
-    /// The index of an entry of the leader that differs from a committed entry of this node. The raft crate would
-    /// panic, or ignore the leader's entries for ever.
+    /// The index of an entry of the leader that differs from a committed entry of this node. The raft crate
+    /// would panic, or ignore the leader's entries for ever.
     fn committed_conflict(&self, message: &Message) -> Option<u64> {
         let raft = &self.raw.raft;
         if message.get_msg_type() != MessageType::MsgAppend || message.term < raft.term {
@@ -210,8 +210,8 @@ impl<S: RaftStore, M: StateMachine, T: Transport> Core<S, M, T> {
         (own != term).then_some(index)
     }
 
-    /// Raises the term to `first_term` if this message may win the pre-vote. Nobody else has used that term, and
-    /// without the majority's pre-votes a raised term would disturb a working leader.
+    /// Raises the term to `first_term` if this message may win the pre-vote. Nobody else has used that term,
+    /// and without the majority's pre-votes a raised term would disturb a working leader.
     fn raise_term(&mut self, message: &mut Message) {
         let is_granted = message.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !message.reject;
         let raft = &mut self.raw.raft;

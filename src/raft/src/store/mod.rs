@@ -126,14 +126,14 @@ pub trait RaftStore: Send + 'static {
     /// The latest snapshot with its data.
     fn snapshot(&self) -> Result<Option<Snapshot>, StoreError>;
 
-    /// Stores a part of the data of the next snapshot, so that a long snapshot does not need one long write. The
-    /// part has no effect before [`write`](RaftStore::write) gets the rest.
+    /// Stores a part of the data of the next snapshot, so that a long snapshot does not need one long write.
+    /// The part has no effect before [`write`](RaftStore::write) gets the rest.
     fn stage(&mut self, part: &[u8]) -> Result<(), StoreError>;
 
     /// Writes a batch atomically. Returns when the batch would survive a power failure.
     ///
-    /// The data of a snapshot follows the parts that were staged before. If the batch resets the log, its snapshot
-    /// is from the leader: the staged parts are dropped.
+    /// The data of a snapshot follows the parts that were staged before. If the batch resets the log, its
+    /// snapshot is from the leader: the staged parts are dropped.
     fn write(&mut self, batch: WriteBatch) -> Result<(), StoreError>;
 
     /// Removes the entries up to and including `index`. A snapshot must cover them. Does nothing if they are

@@ -74,7 +74,8 @@ where
     }
 }
 
-/// The size of a request's headers as HTTP/2 counts it: the names and values of all fields, and 32 bytes for each.
+/// The size of a request's headers as HTTP/2 counts it: the names and values of all fields, and 32 bytes for
+/// each.
 fn size<B>(request: &Request<B>) -> usize {
     let uri = request.uri();
     let pseudo = [

@@ -38,8 +38,8 @@ pub(super) struct Admitted {
     in_handshake: AtomicBool,
 }
 
-/// The handshake of a connection whose caller has not shown a credential yet. Requests have it as an extension if
-/// [`handshake_needs_credential`](ServerConfig::handshake_needs_credential) is set.
+/// The handshake of a connection whose caller has not shown a credential yet. Requests have it as an
+/// extension if [`handshake_needs_credential`](ServerConfig::handshake_needs_credential) is set.
 #[derive(Clone, Debug)]
 pub struct OpenHandshake(Weak<Admitted>);
 

@@ -21,11 +21,11 @@ pub const DEFAULT_MAX_CONCURRENT_STREAMS: u32 = 256;
 pub const DEFAULT_MAX_HEADER_LIST_SIZE: u32 = 16 << 10;
 /// The most open connections.
 pub const DEFAULT_MAX_CONNECTIONS: usize = 10_000;
-/// The most open connections of one IP address. It is as high as the limit for all addresses, because many clients
-/// can share an address behind a proxy or a NAT.
+/// The most open connections of one IP address. It is as high as the limit for all addresses, because many
+/// clients can share an address behind a proxy or a NAT.
 pub const DEFAULT_MAX_CONNECTIONS_PER_ADDRESS: usize = DEFAULT_MAX_CONNECTIONS;
-/// The most unfinished handshakes of one IP address. It leaves most connections to other addresses. It is not lower,
-/// because after a restart all clients behind an address connect at once.
+/// The most unfinished handshakes of one IP address. It leaves most connections to other addresses. It is not
+/// lower, because after a restart all clients behind an address connect at once.
 pub const DEFAULT_MAX_HANDSHAKES_PER_ADDRESS: usize = DEFAULT_MAX_CONNECTIONS / 4;
 /// How long calls may continue after their connection has reached its maximum age.
 pub const DEFAULT_CONNECTION_AGE_GRACE: Duration = Duration::from_secs(30);
@@ -69,19 +69,19 @@ pub struct ServerConfig {
     pub keepalive_timeout: Duration,
     /// The most calls at once on one connection. The client queues further calls.
     pub max_concurrent_streams: u32,
-    /// The largest size of a call's headers, in bytes. Larger headers are answered with RESOURCE_EXHAUSTED, and those
-    /// of more than twice this size with HTTP 431.
+    /// The largest size of a call's headers, in bytes. Larger headers are answered with RESOURCE_EXHAUSTED,
+    /// and those of more than twice this size with HTTP 431.
     pub max_header_list_size: u32,
     /// The most open connections. Further connections wait in the operating system's backlog.
     pub max_connections: usize,
     /// The most open connections of one IP address. Further ones are closed at once. 0 means no limit.
     pub max_connections_per_address: usize,
-    /// The most connections of one IP address on which the TLS handshake or HTTP/2's preface is not complete. Further
-    /// ones are closed at once. 0 means no limit.
+    /// The most connections of one IP address on which the TLS handshake or HTTP/2's preface is not complete.
+    /// Further ones are closed at once. 0 means no limit.
     pub max_handshakes_per_address: usize,
-    /// Whether a connection counts as an unfinished handshake until a service has seen a valid credential on it, and
-    /// has called [`OpenHandshake::end`](super::OpenHandshake::end). If that takes longer than `handshake_timeout`, the
-    /// client is asked to close the connection after its calls. Default false.
+    /// Whether a connection counts as an unfinished handshake until a service has seen a valid credential on
+    /// it, and has called [`OpenHandshake::end`](super::OpenHandshake::end). If that takes longer than
+    /// `handshake_timeout`, the client is asked to close the connection after its calls. Default false.
     pub handshake_needs_credential: bool,
     /// The most handlers that run at once for one connection, until their response headers. Further calls
     /// wait, and the wait counts towards their deadline. With `None`, the default, only

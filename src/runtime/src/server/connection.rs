@@ -51,8 +51,8 @@ pub(super) struct Shared {
     pub(super) cut: Shutdown,
 }
 
-/// The connection of a request, which has it as an extension. Requests of one connection share the value, and it is dropped
-/// soon after the connection has ended.
+/// The connection of a request, which has it as an extension. Requests of one connection share the value, and
+/// it is dropped soon after the connection has ended.
 #[derive(Clone, Debug, Default)]
 pub struct RequestConnection(pub Arc<()>);
 
@@ -66,8 +66,8 @@ enum Event {
     Cut(&'static str),
 }
 
-/// Serves `connection` until one side ends it. `admitted` counts it for its address. `number` distinguishes the
-/// connections of a server.
+/// Serves `connection` until one side ends it. `admitted` counts it for its address. `number` distinguishes
+/// the connections of a server.
 pub(super) async fn serve(
     shared: Arc<Shared>,
     tls: Option<Arc<PortTls>>,
@@ -195,7 +195,8 @@ pub(super) async fn serve(
     }
 }
 
-/// Waits until this time since 1970. It looks at the clock again after each minute, because the clock can jump.
+/// Waits until this time since 1970. It looks at the clock again after each minute, because the clock can
+/// jump.
 async fn wall_clock_reaches(time: Duration) {
     loop {
         let now = Duration::from_millis(crate::SystemClock.now_millis().max(0).cast_unsigned());
@@ -251,7 +252,8 @@ fn spread(age: Duration, number: u64) -> Duration {
     age / 1_000 * permille
 }
 
-/// Adapts HTTP requests to gRPC: adds the connection's addresses and the client's name, and converts the body type.
+/// Adapts HTTP requests to gRPC: adds the connection's addresses and the client's name, and converts the body
+/// type.
 #[derive(Clone)]
 struct ConnectionService<S> {
     inner: S,

@@ -12,8 +12,8 @@ use crate::server::unread::Unread;
 /// The first bytes of every HTTP/2 client (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the connection without sending anything, as
-/// port probes do. Fails if the peer sends something else.
+/// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the
+/// connection without sending anything, as port probes do. Fails if the peer sends something else.
 pub(super) async fn read_preface(mut io: BoxedIo) -> io::Result<Option<Unread>> {
     let mut seen = [0; PREFACE.len()];
     let mut len = 0;

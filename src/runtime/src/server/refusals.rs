@@ -34,7 +34,8 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    /// Counts a refused connection or call. Logs it with its address unless another one was logged a moment ago.
+    /// Counts a refused connection or call. Logs it with its address unless another one was logged a moment
+    /// ago.
     pub(crate) fn refused(&self, limit: Limit, address: Option<IpAddr>) {
         let total = self.counts[limit as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if !self.is_log_due(limit, Instant::now()) {

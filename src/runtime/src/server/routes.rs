@@ -66,8 +66,8 @@ impl RoutesBuilder {
 }
 
 impl Routes {
-    /// Refuses each call for this reason. Clients in all languages show it. If the connection were closed, they
-    /// would show a protocol error.
+    /// Refuses each call for this reason. Clients in all languages show it. If the connection were closed,
+    /// they would show a protocol error.
     pub(super) fn refusing(reason: &'static str) -> Routes {
         Routes { refusal: Some(reason), ..Routes::default() }
     }

@@ -18,18 +18,19 @@ const DEFAULT_PORT: u16 = 443;
 /// The files for an encrypted connection to a collector, all in PEM format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CollectorTls {
-    /// The certificates of the CAs that sign the collector's certificate. `None` means the CAs that this machine
-    /// trusts.
+    /// The certificates of the CAs that sign the collector's certificate. `None` means the CAs that this
+    /// machine trusts.
     pub ca_file: Option<PathBuf>,
     /// The certificate that the collector gets to see, and its private key.
     pub identity: Option<(PathBuf, PathBuf)>,
 }
 
 impl CollectorTls {
-    /// A connection to the collector at `endpoint`. It opens at its first use, and opens again after a failure.
+    /// A connection to the collector at `endpoint`. It opens at its first use, and opens again after a
+    /// failure.
     ///
-    /// The files are read when the connection opens. If they cannot be used, the connection fails with the reason,
-    /// and the next attempt reads them again. So they may be created later than the process.
+    /// The files are read when the connection opens. If they cannot be used, the connection fails with the
+    /// reason, and the next attempt reads them again. So they may be created later than the process.
     pub(super) fn channel(self, endpoint: &Uri, connect_timeout: Duration) -> Channel {
         let host = endpoint.host().unwrap_or_default();
         let address = format!("{host}:{}", endpoint.port_u16().unwrap_or(DEFAULT_PORT));

@@ -93,8 +93,8 @@ fn resource_attributes(given: &[(String, String)], about: ServiceInfo) -> Vec<(S
 }
 
 impl ExportBuilder {
-    /// An exporter for one signal. Signals with the same endpoint and certificates share a connection, and its log
-    /// messages about failures.
+    /// An exporter for one signal. Signals with the same endpoint and certificates share a connection, and
+    /// its log messages about failures.
     fn exporter(&mut self, signal: Signal, target: &Target) -> OtlpExporter {
         let known = self.collectors.iter().find(|known| known.is_of(target)).cloned();
         let collector = known.unwrap_or_else(|| {

@@ -135,8 +135,8 @@ fn parse_filter(filter: &str) -> Result<EnvFilter, LogError> {
         .map_err(|error| LogError::Filter { filter: filter.to_owned(), reason: error.to_string() })
 }
 
-/// The partition engine is a part of the broker with a target of its own. A filter for the broker shows it too,
-/// unless the filter names it.
+/// The partition engine is a part of the broker with a target of its own. A filter for the broker shows it
+/// too, unless the filter names it.
 fn partition_engine(filter: &str) -> String {
     let of_broker = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("thalweg_broker"));
     let of_broker = of_broker.filter(|rest| rest.is_empty() || rest.starts_with(['=', ':']));

@@ -300,8 +300,8 @@ fn collector_tls(vars: &mut Variables<'_>, signal: &Signal) -> CollectorTls {
     CollectorTls { ca_file, identity }
 }
 
-/// Parses `http://host:port` and `https://host:port`. `host:port` alone means https, unless it is `insecure`. The error
-/// describes the expected form.
+/// Parses `http://host:port` and `https://host:port`. `host:port` alone means https, unless it is `insecure`.
+/// The error describes the expected form.
 fn endpoint(value: &str, insecure: bool) -> Result<Uri, &'static str> {
     const EXPECTED: &str = "http://HOST:PORT or https://HOST:PORT";
     let with_scheme = match (value.contains("://"), insecure) {

@@ -358,7 +358,8 @@ async fn refused_telemetry_is_sent_again_after_the_requested_delay() {
     export.end(LIMIT).await;
 }
 
-/// The collector demands a client certificate. The files are missing at first, as in a pod whose Secret comes late.
+/// The collector demands a client certificate. The files are missing at first, as in a pod whose Secret comes
+/// late.
 #[tokio::test]
 async fn telemetry_is_exported_over_tls_when_the_files_are_there() {
     let certificate = certificates::Certificate::new();

@@ -1,5 +1,5 @@
-//! Members of a group that copy every record of one topic to another. The copies and the group's offsets are in
-//! the same transaction, so each record must have exactly one copy that counts.
+//! Members of a group that copy every record of one topic to another. The copies and the group's offsets are
+//! in the same transaction, so each record must have exactly one copy that counts.
 
 use super::GROUP;
 use super::producer::Producer;

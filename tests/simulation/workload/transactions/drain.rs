@@ -1,5 +1,5 @@
-//! After all faults have ended: waits until all records are copied, and reads the topics with transactions from
-//! start to end, with both isolation levels.
+//! After all faults have ended: waits until all records are copied, and reads the topics with transactions
+//! from start to end, with both isolation levels.
 
 use super::GROUP;
 use crate::checker::{Drain, Partition, Value};

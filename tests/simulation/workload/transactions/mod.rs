@@ -1,6 +1,6 @@
-//! Transactions. Producers write to several partitions and commit, abort, hang or die. Others copy records from
-//! one topic to another, together with the offsets of a group. Often, two producers use the same transactional
-//! id at the same time.
+//! Transactions. Producers write to several partitions and commit, abort, hang or die. Others copy records
+//! from one topic to another, together with the offsets of a group. Often, two producers use the same
+//! transactional id at the same time.
 
 mod copy;
 mod drain;
@@ -18,8 +18,8 @@ use tokio::task::{JoinHandle, spawn_local};
 /// The group whose members copy records.
 const GROUP: &str = "copiers";
 
-/// Starts the clients of one machine: a producer, and a reader or a member that copies. Returns the tasks that
-/// end when the run must finish.
+/// Starts the clients of one machine: a producer, and a reader or a member that copies. Returns the tasks
+/// that end when the run must finish.
 pub fn start(run_state: &Rc<RunState>, bootstrap: &[String], index: usize) -> Vec<JoinHandle<()>> {
     let (run_state, bootstrap) = (|| Rc::clone(run_state), || bootstrap.to_vec());
     if index < 3 {

@@ -163,8 +163,8 @@ impl Producer {
         }
     }
 
-    /// Commits the transaction. Copies of its last write and of the commit arrive later, as if the network had
-    /// delayed them. They must not change anything.
+    /// Commits the transaction. Copies of its last write and of the commit arrive later, as if the network
+    /// had delayed them. They must not change anything.
     pub async fn commit_with_late_copies(&mut self, dice: &mut Dice) -> Result<(), ErrorCode> {
         let (write, commit) = (self.last_write.clone(), self.end_request(proto::TransactionOutcome::Commit));
         let (mut producer, mut transactions) = (self.api.producer(), self.api.transactions());

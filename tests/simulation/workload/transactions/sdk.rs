@@ -155,7 +155,8 @@ pub async fn write(
 ) -> Result<(), TransactionError> {
     let (mut producer, process) = open(run_state, client, id, timeout).await?;
     while Instant::now() < end && run_state.phase() < Phase::Finish {
-        // If short transactions follow each other in one partition, its leader writes their markers by itself.
+        // If short transactions follow each other in one partition, its leader writes their markers by
+        // itself.
         let mut partitions = write::all_partitions();
         let count = if dice.chance(20) { dice.between(3, 5) } else { 1 };
         if count > 1 {
@@ -177,7 +178,8 @@ pub async fn write(
     Ok(())
 }
 
-/// Writes one transaction, or several with commits in the background. `Ok(false)`: the producer was killed in the middle.
+/// Writes one transaction, or several with commits in the background. `Ok(false)`: the producer was killed in
+/// the middle.
 async fn write_one(
     run_state: &Rc<RunState>,
     producer: &mut TransactionalProducer,

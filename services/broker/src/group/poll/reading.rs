@@ -91,8 +91,8 @@ impl Polling<'_> {
             let (node, query, named) = (self.node, &query, named.clone());
             async move { start_offsets::find(node, &caller, query, named).await }
         };
-        // The coordinator holds the call while offsets are part of an open transaction. Other partitions should not
-        // wait for that.
+        // The coordinator holds the call while offsets are part of an open transaction. Other partitions
+        // should not wait for that.
         let left = wanted.until.saturating_duration_since(Instant::now());
         let wait = if self.has_readable() { SHORT_OFFSETS_WAIT } else { left.max(LEADER_TIMEOUT) };
         let mut starts = find(self.caller.within(wait)).await;

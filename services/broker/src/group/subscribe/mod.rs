@@ -57,7 +57,8 @@ pub fn serve(
         let lost = caller.access.clone().lost();
         let ended = tokio::select! {
             biased;
-            // The transport notices lost rights only while the client reads. Without this, the heartbeats would go on.
+            // The transport notices lost rights only while the client reads. Without this, the heartbeats
+            // would go on.
             error = lost => Err(error.to_status()),
             ended = run(node, caller, inbound, &out) => ended,
             () = out.closed() => return,

@@ -79,9 +79,9 @@ impl Progress {
         }
     }
 
-    /// Notes that the position moved without records, for example after the marker of a transaction. The client
-    /// gets no message for that. Returns the position if it counts as processed already. Otherwise it counts when
-    /// the messages before it do.
+    /// Notes that the position moved without records, for example after the marker of a transaction. The
+    /// client gets no message for that. Returns the position if it counts as processed already. Otherwise it
+    /// counts when the messages before it do.
     pub fn passed(&mut self, at: TopicIdPartition, next: Position) -> Option<Processed> {
         match self.unprocessed.back_mut() {
             Some(last) => {

@@ -23,7 +23,8 @@ fn call(service: &str, method: &str, rights: &[(Operation, ResourceType)], messa
     Call { path, messages: vec![message.encode_to_vec().into()], rights: rights.to_vec() }
 }
 
-/// A call of each method. Every resource in it has the name `name`. No call changes anything, even if it is allowed.
+/// A call of each method. Every resource in it has the name `name`. No call changes anything, even if it is
+/// allowed.
 pub fn all(name: &str) -> Vec<Call> {
     let name = || name.to_owned();
     let names = || vec![name()];

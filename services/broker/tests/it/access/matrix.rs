@@ -1,5 +1,5 @@
-//! Each method of the public API with each of its rights missing, denied, and given by each kind of pattern. The list of
-//! methods comes from the protos, so a new method without an entry in [`calls`] fails the test.
+//! Each method of the public API with each of its rights missing, denied, and given by each kind of pattern.
+//! The list of methods comes from the protos, so a new method without an entry in [`calls`] fails the test.
 
 use super::calls::{self, Call};
 use super::*;
@@ -12,7 +12,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::prost::Message;
 
-/// How long to look for the refusal of a call that is allowed. No coordinator runs, so some calls wait for one.
+/// How long to look for the refusal of a call that is allowed. No coordinator runs, so some calls wait for
+/// one.
 const ALLOWED_WAIT: Duration = Duration::from_millis(400);
 /// A topic, group and transactional id that nobody has created.
 const ABSENT: &str = "absent";
@@ -219,8 +220,8 @@ fn methods() -> BTreeSet<String> {
     methods.collect()
 }
 
-/// Bug s11: an odd path was routed, but matched no rule. This client cannot send a path without its leading slash:
-/// `tests/cluster/access_control/paths.rs` does that.
+/// Bug s11: an odd path was routed, but matched no rule. This client cannot send a path without its leading
+/// slash: `tests/cluster/access_control/paths.rs` does that.
 #[tokio::test]
 async fn s11_no_other_path_leads_to_a_method() {
     let cluster = start().await;

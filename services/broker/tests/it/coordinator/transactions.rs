@@ -1,5 +1,5 @@
-//! The transactional ids of the fake coordinators. They run the real rules from `core`, and send real markers to the
-//! brokers.
+//! The transactional ids of the fake coordinators. They run the real rules from `core`, and send real markers
+//! to the brokers.
 
 use super::{FakeCoordinator, commit_changes};
 use crate::brokers::connect;
@@ -29,7 +29,8 @@ const MAX_TIMEOUT_MS: u32 = 900_000;
 /// The most bytes of partitions in one record.
 const MAX_PARTITIONS_BYTES: usize = 10_000;
 
-/// The transactional ids, shared by all coordinators of a test. They replace the records in `__transaction_state`.
+/// The transactional ids, shared by all coordinators of a test. They replace the records in
+/// `__transaction_state`.
 #[derive(Clone)]
 pub struct Transactions {
     controller: FakeController,

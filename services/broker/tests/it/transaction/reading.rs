@@ -12,8 +12,8 @@ use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::subscribe_response::Event;
 
-/// Fills partition 0 of `t`: a plain record, a transaction that was aborted, one that was committed, and the begin of
-/// another one. Returns its producer.
+/// Fills partition 0 of `t`: a plain record, a transaction that was aborted, one that was committed, and the
+/// begin of another one. Returns its producer.
 ///
 /// ```text
 ///   0 plain   1 aborted   2 marker   3 committed   4 marker   5 open

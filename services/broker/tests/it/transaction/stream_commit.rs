@@ -18,7 +18,8 @@ fn to_leader(producer: &Producer, partition: i32) -> v1::ProduceRequest {
     }
 }
 
-/// Sends the commit of the producer's transaction, and at once a batch of its next transaction to partition 1.
+/// Sends the commit of the producer's transaction, and at once a batch of its next transaction to partition
+/// 1.
 async fn commit_with_next(stream: &mut Stream, producer: &mut Producer) {
     stream
         .commit(v1::ProduceStreamCommit { next_transaction_follows: true, ..commit_of(producer) }, None)

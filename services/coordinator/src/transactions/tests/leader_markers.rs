@@ -17,7 +17,8 @@ fn answered(server: &mut Server, call: IdCall) -> Reply {
     server.answer(call).expect("the call does not wait for markers").unwrap()
 }
 
-/// A shard in which a transaction in partition 0 is committed and its marker waits. Returns the next identity.
+/// A shard in which a transaction in partition 0 is committed and its marker waits. Returns the next
+/// identity.
 fn with_waiting_marker() -> (Server, ProducerIdentity) {
     let mut server = Server::new();
     let first = server.init("a");

@@ -1,5 +1,5 @@
-//! Random histories of one transactional id: two processes use it, coordinators are lost, calls and batches arrive
-//! late, and markers are repeated. A simple model of the partitions finds what is wrong.
+//! Random histories of one transactional id: two processes use it, coordinators are lost, calls and batches
+//! arrive late, and markers are repeated. A simple model of the partitions finds what is wrong.
 
 use super::*;
 use proptest::prelude::*;
@@ -247,7 +247,8 @@ impl World {
             Op::Pass { seconds } => self.server.pass(Duration::from_secs(seconds)),
             Op::Repeat { index } if !self.sent.is_empty() => {
                 let call = self.sent[index % self.sent.len()].clone();
-                // A call that was refused because there was nothing to commit may arrive when there is something.
+                // A call that was refused because there was nothing to commit may arrive when there is
+                // something.
                 let is_late = |who: ProducerIdentity| self.processes.iter().all(|one| one.held != Some(who));
                 let (IdCall::End(End { who, .. }) | IdCall::Join(Join { who, .. })) = &call else { return };
                 if is_late(*who) {

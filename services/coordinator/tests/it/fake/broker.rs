@@ -1,5 +1,5 @@
-//! The fake brokers' internal port: the logs of the shards, the end offsets of other partitions, and the markers that
-//! end transactions.
+//! The fake brokers' internal port: the logs of the shards, the end offsets of other partitions, and the
+//! markers that end transactions.
 
 use super::{Fake, at};
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the deletion of
-//! segments, and compaction.
+//! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the
+//! deletion of segments, and compaction.
 
 use super::super::fetch::STALL;
 use super::super::report::Samples;
@@ -111,7 +111,8 @@ impl Probe<'_> {
         latency::acknowledgements(self.client, &load, &self.topic.name).await
     }
 
-    /// Waits until the p99 is near `idle` again. Otherwise the rest of one case's work would raise the next baseline.
+    /// Waits until the p99 is near `idle` again. Otherwise the rest of one case's work would raise the next
+    /// baseline.
     async fn settle(&self, idle: f64) -> Result<(), CliError> {
         let (begun, seconds) = (Instant::now(), self.turns().1);
         // A short benchmark waits for a short time.
@@ -124,8 +125,8 @@ impl Probe<'_> {
         Ok(())
     }
 
-    /// The number of turns of each side, and the seconds of one. The sides take turns where the other work can be
-    /// interrupted, because the speed of a machine changes.
+    /// The number of turns of each side, and the seconds of one. The sides take turns where the other work
+    /// can be interrupted, because the speed of a machine changes.
     fn turns(&self) -> (u64, f64) {
         let turns = (self.args.seconds / TURN_SECONDS).ceil().max(1.0);
         (turns as u64, self.args.seconds / turns)
@@ -165,7 +166,8 @@ impl Probe<'_> {
         let (client, name) = (self.client.clone(), topic.name.clone());
         topics.push(topic);
         let (reads, may_read) = watch::channel(false);
-        // The reader has its own thread and connections, like another program. So it does not delay the probe's tasks.
+        // The reader has its own thread and connections, like another program. So it does not delay the
+        // probe's tasks.
         let reader = tokio::task::spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(CliError::failed)?.block_on(read(&client, &name, records, may_read))
@@ -189,7 +191,8 @@ impl Probe<'_> {
         Ok((P99 { alone: p99(alone), beside: p99(beside) }, bytes as f64 / took.as_secs_f64()))
     }
 
-    /// Retention runs only every few minutes, so this deletes the records by a call. Both delete segments in the same way.
+    /// Retention runs only every few minutes, so this deletes the records by a call. Both delete segments in
+    /// the same way.
     async fn beside_deletion(&self, topics: &mut Vec<BenchTopic>) -> Result<P99, CliError> {
         let (topic, _) = self.filled(&["segment.bytes=1048576"], self.args.data / 8 * 3).await?;
         let (admin, alone) = (self.client.admin(), self.p99().await?);
@@ -236,7 +239,8 @@ impl Probe<'_> {
         Ok(first.map(|record| record.offset))
     }
 
-    /// A new topic with about this many bytes, which are on disk. Each key has two records. Also returns their number.
+    /// A new topic with about this many bytes, which are on disk. Each key has two records. Also returns
+    /// their number.
     async fn filled(&self, configs: &[&str], bytes: usize) -> Result<(BenchTopic, u64), CliError> {
         let common = common(self.args, configs);
         let (topic, value) = (BenchTopic::open(self.client, &common).await?, common.value()?);
@@ -256,8 +260,8 @@ impl Probe<'_> {
     }
 }
 
-/// Reads the `records` of a topic again and again, while `may_read` is true. Ends when its sender is dropped, and
-/// returns the number of bytes.
+/// Reads the `records` of a topic again and again, while `may_read` is true. Ends when its sender is dropped,
+/// and returns the number of bytes.
 fn read<'a>(
     client: &'a Client,
     topic: &'a str,

@@ -181,8 +181,8 @@ impl Suite<'_> {
         self.at_most("p50 to that of a plain acks=all write", p50 / plain, 4.0)
     }
 
-    /// Whether the coordinators' records are acknowledged before they are on disk. The records of a comparison are
-    /// written in the same way.
+    /// Whether the coordinators' records are acknowledged before they are on disk. The records of a
+    /// comparison are written in the same way.
     async fn has_cached_state(&self) -> Result<bool, CliError> {
         let configs = self.client.admin().describe_configs(TRANSACTIONS_TOPIC).await;
         let configs = configs.map_err(CliError::failed)?;
@@ -324,9 +324,9 @@ impl Suite<'_> {
     }
 }
 
-/// Divides `rounds` measurements of `seconds` for each side into turns of at most `most` seconds. Returns the time of a
-/// turn, and for each turn whether it is the side without transactions. The order within each pair alternates, so that a machine that
-/// becomes slower favours neither.
+/// Divides `rounds` measurements of `seconds` for each side into turns of at most `most` seconds. Returns the
+/// time of a turn, and for each turn whether it is the side without transactions. The order within each pair
+/// alternates, so that a machine that becomes slower favours neither.
 fn turns(seconds: f64, rounds: u32, most: f64) -> (Duration, impl Iterator<Item = bool>) {
     let parts = (seconds / most).ceil().max(1.0);
     let pairs = 0..u64::from(rounds).saturating_mul(parts as u64);

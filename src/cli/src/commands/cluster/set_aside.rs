@@ -51,8 +51,9 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
     }
 }
 
-/// Says how to get back a set-aside replica of one of `names` whose partition has continued on other brokers. A restore
-/// does not change such a partition. `None` if there is no such replica, or if that cannot be found out.
+/// Says how to get back a set-aside replica of one of `names` whose partition has continued on other brokers.
+/// A restore does not change such a partition. `None` if there is no such replica, or if that cannot be found
+/// out.
 async fn advice_for_replaced(admin: &Admin, names: &[String]) -> Option<String> {
     let mut data = admin.list_set_aside().await.ok()?;
     data.retain(|one| names.is_empty() || names.contains(&one.topic) || names.contains(&one.topic_id));

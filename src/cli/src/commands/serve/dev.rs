@@ -73,8 +73,8 @@ impl Counts {
                 .find(|count| node_folder(data_dir, kind, count - 1).exists())
                 .unwrap_or(0)
         };
-        // A broker creates its folder before it registers. So the folders also show brokers whose first start was
-        // interrupted before the file was written.
+        // A broker creates its folder before it registers. So the folders also show brokers whose first start
+        // was interrupted before the file was written.
         let brokers = nodes("logs");
         let path = data_dir.join(COUNTS_FILE);
         if !path.exists() {
@@ -181,8 +181,8 @@ impl Nodes {
             let coordinator = Coordinator::start(config, self.stop_coordinators.clone()).await;
             self.coordinators.push(coordinator.map_err(coordinator_start_error)?);
         }
-        // Not earlier: brokers that could not start, for example because their ports are in use, are not part of the
-        // cluster.
+        // Not earlier: brokers that could not start, for example because their ports are in use, are not part
+        // of the cluster.
         counts.save(&args.data_dir)?;
         Ok(true)
     }

@@ -70,8 +70,8 @@ pub async fn list(
     }
 }
 
-/// Returns the transactional id whose coordinator will end a transaction that is open in a partition. Fails if that
-/// cannot be found out.
+/// Returns the transactional id whose coordinator will end a transaction that is open in a partition. Fails
+/// if that cannot be found out.
 pub async fn owner(
     admin: &Admin,
     transaction: &proto::PartitionTransaction,

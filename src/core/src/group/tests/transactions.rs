@@ -59,8 +59,8 @@ fn a_transaction_in_a_topic_created_anew_keeps_its_offsets() {
     for (outcome, wanted) in
         [(Outcome::Commit, [(0, 5), (1, 0), (2, 6)]), (Outcome::Abort, [(0, 0), (1, 0), (2, 0)])]
     {
-        // After a failover, the coordinator learns late that these offsets belong to an earlier topic. Members
-        // have read the new one by then.
+        // After a failover, the coordinator learns late that these offsets belong to an earlier topic.
+        // Members have read the new one by then.
         let mut group = Group { epoch: MemberEpoch(1), ..Group::default() };
         (0..3).for_each(|partition| commit(&mut group, partition, offset_of(1, 9)));
         add(&mut group, 0, 0, offset_of(2, 5));

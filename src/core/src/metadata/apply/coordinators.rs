@@ -100,9 +100,9 @@ pub(super) fn renew_lease(image: &mut MetadataImage, command: &RenewShardLease) 
     Ok(Response::Done)
 }
 
-/// Assigns every shard to an active coordinator. The shards of each topic are spread evenly. Every command that
-/// changes the set of shards or of active coordinators must call this function. `restarted` is a coordinator with
-/// a new process.
+/// Assigns every shard to an active coordinator. The shards of each topic are spread evenly. Every command
+/// that changes the set of shards or of active coordinators must call this function. `restarted` is a
+/// coordinator with a new process.
 pub(super) fn reassign_shards(image: &mut MetadataImage, restarted: Option<CoordinatorId>) {
     let active = || image.coordinators().filter(|one| one.is_active()).map(|one| one.id);
     let mut next_producer_id = image.next_producer_id;

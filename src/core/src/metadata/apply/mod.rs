@@ -77,8 +77,8 @@ pub fn apply(
 
 fn finalize_level(image: &mut MetadataImage, command: &FinalizeFeatureLevel) -> Result<Response, Refusal> {
     let done = features::apply_level(image, command)?;
-    // A topic of transactions that was restored below this level has no leases yet. Below the level, the image must
-    // be the one that older controllers compute.
+    // A topic of transactions that was restored below this level has no leases yet. Below the level, the
+    // image must be the one that older controllers compute.
     if image.feature_level >= TRANSACTIONS_LEVEL {
         coordinators::reassign_shards(image, None);
     }

@@ -671,8 +671,8 @@ fn the_histories_reach_elections_of_all_kinds() {
     assert!(enough && checked, "{seen:?}, {committed} records committed, {excused} histories excused");
 }
 
-/// A leader asks twice for the same ISR, at two partition epochs. The refusal of the first request must not end
-/// the second.
+/// A leader asks twice for the same ISR, at two partition epochs. The refusal of the first request must not
+/// end the second.
 #[test]
 fn a_late_refusal_ends_only_its_own_request() {
     let ops = [

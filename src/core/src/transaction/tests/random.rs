@@ -1,5 +1,5 @@
-//! Random histories of one transactional id, with repeated calls and losses of the coordinator, compared with a
-//! simple model.
+//! Random histories of one transactional id, with repeated calls and losses of the coordinator, compared with
+//! a simple model.
 
 use super::*;
 use proptest::prelude::*;
