@@ -283,7 +283,7 @@ impl Source for BrokerSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         let Some(node) = self.node.upgrade() else { return };
         let (mut topics, mut others, mut totals) = (BTreeMap::new(), Topic::default(), Totals::default());
-        let now = node.engine.clock.now();
+        let now = node.engine.clock.steady();
         for partition in node.engine.replicas.served() {
             totals.add(&partition);
             let name = &partition.topic_partition().topic;
