@@ -22,7 +22,7 @@ use thalweg_client::Client;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
 use thalweg_core::group::OFFSETS_TOPIC;
 
-/// Runs the command.
+/// Runs `thalweg consume`.
 pub async fn run(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     consume(global, args).with_context(callers_span()).await
 }

@@ -1,6 +1,7 @@
 //! `thalweg topic copy`: copies records to another topic, also to another cluster.
 
 use crate::consume::{CHECK_INTERVAL, Ends, print_changes};
+use futures_util::future::BoxFuture;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,7 @@ use thalweg_client::{
 };
 use thalweg_core::ErrorCode;
 
-/// Runs the command.
+/// Runs `thalweg topic copy`.
 pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     let source = connect(global).await?;
     let target = match args.to_bootstrap.is_empty() {
@@ -115,33 +116,39 @@ async fn max_message_bytes(client: &Client, topic: &str) -> Result<usize, CliErr
     Ok(limit.and_then(|limit| limit.value.parse().ok()).unwrap_or_default())
 }
 
-async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(), CliError> {
-    // The copies belong to no transaction, so those of aborted records would count.
-    let isolation = Isolation::ReadCommitted;
-    let config = ReaderConfig::default().offset_reset(OffsetReset::Earliest).isolation(isolation);
-    let reader = source.reader(config).await;
-    let mut reader = reader.map_err(|error| refused(error, Some(&args.from)))?;
-    reader.assign_topic(&args.from, Start::Earliest).await.map_err(CliError::failed)?;
-    let mut ends = match args.follow {
-        true => None,
-        false => Some(Ends::of(source, &mut reader, std::slice::from_ref(&args.from), isolation).await?),
-    };
-    let mut scratch = Vec::new();
-    while ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
-        let chunk = tokio::time::timeout(CHECK_INTERVAL, reader.next()).await;
-        let changes = reader.take_changes();
-        if let Some(ends) = ends.as_mut().filter(|_| chunk.is_err() || !changes.is_empty()) {
-            ends.follow(&reader, &changes);
+fn copy_records<'a>(
+    source: &'a Client,
+    args: &'a CopyArgs,
+    copy: &'a Copy,
+) -> BoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        // The copies belong to no transaction, so those of aborted records would count.
+        let isolation = Isolation::ReadCommitted;
+        let config = ReaderConfig::default().offset_reset(OffsetReset::Earliest).isolation(isolation);
+        let reader = source.reader(config).await;
+        let mut reader = reader.map_err(|error| refused(error, Some(&args.from)))?;
+        reader.assign_topic(&args.from, Start::Earliest).await.map_err(CliError::failed)?;
+        let mut ends = match args.follow {
+            true => None,
+            false => Some(Ends::of(source, &mut reader, std::slice::from_ref(&args.from), isolation).await?),
+        };
+        let mut scratch = Vec::new();
+        while ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
+            let chunk = tokio::time::timeout(CHECK_INTERVAL, reader.next()).await;
+            let changes = reader.take_changes();
+            if let Some(ends) = ends.as_mut().filter(|_| chunk.is_err() || !changes.is_empty()) {
+                ends.follow(&reader, &changes);
+            }
+            print_changes(changes);
+            let Ok(chunk) = chunk else { continue };
+            let chunk = chunk.map_err(CliError::failed)?;
+            copy.chunk(&chunk, &mut scratch).await?;
+            if let Some(ends) = &mut ends {
+                ends.read(&chunk);
+            }
         }
-        print_changes(changes);
-        let Ok(chunk) = chunk else { continue };
-        let chunk = chunk.map_err(CliError::failed)?;
-        copy.chunk(&chunk, &mut scratch).await?;
-        if let Some(ends) = &mut ends {
-            ends.read(&chunk);
-        }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 struct Copy {

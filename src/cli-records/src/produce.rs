@@ -5,6 +5,7 @@ mod outcomes;
 mod transactions;
 
 use crate::callers_span::callers_span;
+use futures_util::future::BoxFuture;
 use indicatif::{ProgressBar, ProgressStyle};
 use input::{Input, InputRecord, LineLocation};
 use outcomes::{Failure, Printer, Results};
@@ -26,7 +27,7 @@ use thalweg_client::{
 use thalweg_core::ErrorCode;
 use tokio::sync::mpsc;
 
-/// Runs the command.
+/// Runs `thalweg produce`.
 pub async fn run(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     produce(global, args).with_context(callers_span()).await
 }
@@ -130,14 +131,20 @@ impl Sending<'_> {
         Ok(format!("{delivered} records"))
     }
 
-    async fn send_all(&self, producer: &Producer, input: &mut Input<'_>) -> Result<(), CliError> {
-        let target = Target::Producer(producer);
-        while let Some(record) = input.next().await? {
-            if !self.send(&target, input, &record).await? {
-                break;
+    fn send_all<'a>(
+        &'a self,
+        producer: &'a Producer,
+        input: &'a mut Input<'_>,
+    ) -> BoxFuture<'a, Result<(), CliError>> {
+        Box::pin(async move {
+            let target = Target::Producer(producer);
+            while let Some(record) = input.next().await? {
+                if !self.send(&target, input, &record).await? {
+                    break;
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Sends one record. Returns whether to send more; not after a failure, which is reported later.

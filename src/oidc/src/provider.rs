@@ -117,10 +117,12 @@ impl Provider {
         Ok(verified)
     }
 
+    #[inline] // Runs for each call, so it is compiled in the broker (ADR 24).
     fn remembered(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Identity>> {
         self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    #[inline] // Runs for each call, so it is compiled in the broker (ADR 24).
     fn recall(&self, hash: &[u8; 32]) -> Option<Identity> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
         self.remembered().get(hash).filter(|identity| identity.expires_at > now).cloned()

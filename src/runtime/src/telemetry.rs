@@ -72,6 +72,7 @@ pub struct Telemetry {
 impl Telemetry {
     /// Sets up a server's log, and the exports that the environment asks for. Call it once in a process,
     /// inside a tokio runtime. `format` and `filter` work as in [`init_logging`].
+    #[inline] // Compiled in the binary (ADR 24).
     pub fn of_server(
         about: ServiceInfo,
         format: LogFormat,
@@ -88,6 +89,7 @@ impl Telemetry {
 
     /// Sets up the export of spans for a command that ends by itself, if the environment asks for it. Such a
     /// command has no log. Only problems with telemetry are written to stderr.
+    #[inline] // Compiled in the binary (ADR 24).
     pub fn of_command(about: ServiceInfo) -> Telemetry {
         let (mut settings, warnings) = Settings::read(about.service, &environment);
         (settings.metrics, settings.logs) = (None, None);
@@ -118,6 +120,7 @@ fn environment(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
+#[inline] // Compiled in the binary (ADR 24).
 fn begin(
     settings: &Settings,
     about: ServiceInfo,

@@ -49,7 +49,7 @@ pub struct QuotaUsage {
 /// When everything used so far is paid for by the quota.
 #[derive(Debug, Clone, Copy)]
 struct QuotaDebt {
-    at: Instant,
+    paid_at: Instant,
     /// The quota with which the time was computed.
     per_second: u64,
 }
@@ -57,10 +57,10 @@ struct QuotaDebt {
 impl QuotaDebt {
     /// The time with another quota. So a higher quota also helps a caller that has a large debt.
     fn with_quota(self, per_second: u64, now: Instant) -> Instant {
-        if per_second == self.per_second || self.at <= now {
-            return self.at;
+        if per_second == self.per_second || self.paid_at <= now {
+            return self.paid_at;
         }
-        now + (self.at - now).mul_f64(self.per_second as f64 / per_second as f64)
+        now + (self.paid_at - now).mul_f64(self.per_second as f64 / per_second as f64)
     }
 }
 
@@ -87,13 +87,13 @@ impl QuotaUsage {
         let from =
             paid[what as usize].map_or(earliest, |paid| paid.with_quota(per_second, now).max(earliest));
         let cost = Duration::from_secs_f64(amount as f64 / per_second as f64);
-        paid[what as usize] = Some(QuotaDebt { at: from + cost, per_second });
+        paid[what as usize] = Some(QuotaDebt { paid_at: from + cost, per_second });
     }
 
     /// When the caller may go on; `None`: at once.
     fn wait_until(&self, what: Use, now: Instant) -> Option<Instant> {
         let paid = self.paid.lock().unwrap_or_else(PoisonError::into_inner);
-        paid[what as usize].map(|paid| paid.at).filter(|at| *at > now)
+        paid[what as usize].map(|paid| paid.paid_at).filter(|at| *at > now)
     }
 
     fn is_behind(&self, now: Instant) -> bool {

@@ -173,7 +173,7 @@ async fn join_cluster(
     reporter.report_once().await;
     let cluster_id = identity.cluster_id.clone();
     spawn_tasks(supervisor, &node, identity, controlled_shutdown);
-    spawn_replication_tasks(supervisor, &node, cluster_id);
+    spawn_optimised_tasks(supervisor, &node, cluster_id);
     supervisor.spawn_critical("reports", reporter.run());
     // The internal port opens first, so that followers can reach a partition as soon as this broker leads it.
     let server = grpc::internal(&node)?;
@@ -328,7 +328,7 @@ fn spawn_tasks(
 }
 
 /// Starts the background tasks that must be fast.
-fn spawn_replication_tasks(supervisor: &Supervisor, node: &Arc<Node>, cluster_id: ClusterId) {
+fn spawn_optimised_tasks(supervisor: &Supervisor, node: &Arc<Node>, cluster_id: ClusterId) {
     let shutdown = || node.engine.shutdown.clone();
     let (replicas, clock) = (|| Arc::clone(&node.engine.replicas), || Arc::clone(&node.engine.clock));
     supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));

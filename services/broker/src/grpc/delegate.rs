@@ -7,7 +7,16 @@
 /// Defines methods of a service trait for `$Handler`. Each calls the handler's own `async fn` of the same
 /// name. With `$Handler => $macro:`, each awaits `$macro!(handler.method(request))` instead.
 macro_rules! delegate {
-    (@call [] $handler:ident.$method:ident($request:ident)) => { $handler.$method($request) };
+    (@call [] $handler:ident.$method:ident($request:ident)) => {{
+        // Without an `async fn`, the call below would find the service trait's method, and never end. A second
+        // trait with the same method makes that an error of the compiler.
+        #[allow(dead_code, reason = "the handler's own method has priority")]
+        trait AsyncFnIsMissing {
+            fn $method(&self) {}
+        }
+        impl<T> AsyncFnIsMissing for T {}
+        $handler.$method($request)
+    }};
     (@call [$with:ident] $($call:tt)+) => { $with!($($call)+) };
     (@methods $Handler:ty, $with:tt, $( $method:ident($Request:ty) -> $Answer:ty; )+) => {$(
         #[inline] // Compiled in the crate that builds the server.

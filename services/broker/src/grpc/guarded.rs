@@ -165,25 +165,32 @@ impl Guarded<Cluster> {
         request.get_ref().check(&access)?;
         let are_named = !request.get_ref().topics.is_empty();
         let answers = self.inner.watch_metadata(request).await?;
-        Ok(answers.map(|answers| -> MessageStream<v1::WatchMetadataResponse> {
-            if matches!(access, Access::Unlimited) {
-                return answers;
-            }
-            // A change that the caller may not see must not cause a message.
-            let mut last = None;
-            Box::pin(answers.filter_map(move |answer| {
-                let seen = answer.map(|mut answer| {
-                    let metadata = answer.metadata.as_mut()?;
-                    filter_metadata(&access, metadata, are_named);
-                    let shown = v1::MetadataResponse { version: 0, ..metadata.clone() };
-                    let is_new = last.as_ref() != Some(&shown);
-                    last = Some(shown);
-                    is_new.then_some(answer)
-                });
-                future::ready(seen.transpose())
-            }))
-        }))
+        Ok(answers.map(|answers| visible_changes(answers, access, are_named)))
     }
+}
+
+/// Removes from a metadata watch what the caller may not see.
+fn visible_changes(
+    answers: MessageStream<v1::WatchMetadataResponse>,
+    access: Access,
+    are_named: bool,
+) -> MessageStream<v1::WatchMetadataResponse> {
+    if matches!(access, Access::Unlimited) {
+        return answers;
+    }
+    // A change that the caller may not see must not cause a message.
+    let mut last = None;
+    Box::pin(answers.filter_map(move |answer| {
+        let seen = answer.map(|mut answer| {
+            let metadata = answer.metadata.as_mut()?;
+            filter_metadata(&access, metadata, are_named);
+            let shown = v1::MetadataResponse { version: 0, ..metadata.clone() };
+            let is_new = last.as_ref() != Some(&shown);
+            last = Some(shown);
+            is_new.then_some(answer)
+        });
+        future::ready(seen.transpose())
+    }))
 }
 
 impl ProducerService for Guarded<Producer> {

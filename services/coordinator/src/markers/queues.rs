@@ -39,7 +39,7 @@ pub struct MarkerQueues {
     /// The number of each transactional id's newest order.
     newest: HashMap<TransactionalId, u64>,
     next_order: u64,
-    markers: BTreeMap<Key, MarkerLocation>,
+    markers: BTreeMap<Key, MarkerDelivery>,
     queues: BTreeMap<BrokerId, Queue>,
     paused: BTreeSet<(Duration, Key)>,
     requests: HashMap<u64, Sent>,
@@ -55,7 +55,7 @@ struct Order {
 
 /// Where a marker is.
 #[derive(Debug)]
-struct MarkerLocation {
+struct MarkerDelivery {
     /// The leader that it was meant for last.
     leader: Option<BrokerId>,
     stage: Stage,
@@ -146,7 +146,7 @@ impl MarkerQueues {
         for at in partitions {
             let key = (number, at);
             self.markers
-                .insert(key.clone(), MarkerLocation { leader: None, stage: Stage::Ready, failures: 0 });
+                .insert(key.clone(), MarkerDelivery { leader: None, stage: Stage::Ready, failures: 0 });
             receipts.extend(self.place(&key, image, now));
         }
         receipts

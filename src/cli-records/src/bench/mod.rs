@@ -1,6 +1,6 @@
 //! `thalweg bench`: measures a cluster from the client side, and compares it with the limits of the machine.
 //!
-//! Code that runs during a measurement must be in a plain function or in a boxed future. The everyday build
+//! The work for each record or call must be in a plain function or in a boxed future. The everyday build
 //! compiles an `async fn` that the binary awaits without optimisation (ADR 24).
 
 mod fetch;

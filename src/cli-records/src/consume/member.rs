@@ -4,6 +4,7 @@ use super::group_ends::GroupEnds;
 use super::printer::{Next, Printer};
 use super::standalone::print_changes;
 use super::topics::PatternTopics;
+use futures_util::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -108,82 +109,87 @@ struct Member {
 }
 
 impl Member {
-    async fn print(&mut self, group: &str, args: &ConsumeArgs) -> Result<(), CliError> {
-        if self.shared.lock().printer.next() == Next::Stop {
-            return Ok(());
-        }
-        let idle = args.timeout_ms.map(|ms| Duration::from_millis(ms).max(POLL_INTERVAL));
-        let begun = Instant::now();
-        let (mut committed, mut warnings) = (Instant::now(), Warnings::default());
-        // How long no record has arrived since the last record, or since joining. `None` before joining.
-        let mut quiet: Option<Duration> = None;
-        loop {
-            // Let signal handling run, even if there are always more records.
-            yield_now().await;
-            let ready = tokio::time::timeout(Duration::ZERO, self.consumer.next_chunk()).await;
-            let came = match ready {
-                Ok(came) => Some(came),
-                Err(_) => {
-                    // No record is ready: flush the output before waiting.
-                    self.shared.lock().printer.flush()?;
-                    check_reader()?;
-                    tokio::time::timeout(POLL_INTERVAL, self.consumer.next_chunk()).await.ok()
-                }
-            };
-            print_changes(self.consumer.take_changes());
-            let mut is_check_due = came.is_none();
-            match came {
-                Some(Ok(mut chunk)) => {
-                    warnings.warned &= warnings.failing_since.is_some();
-                    let (upto, next) = self.shared.print(&chunk)?;
-                    if next == Next::Stop {
-                        return Ok(());
-                    }
-                    chunk.first_wanted = upto;
-                    self.consumer.put_back(chunk);
-                    quiet = Some(Duration::ZERO);
-                }
-                Some(Err(error)) if error.retriable() => {
-                    warnings.warn(&error);
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                    quiet = quiet.map(|quiet| quiet + POLL_INTERVAL);
-                }
-                Some(Err(error)) => return Err(refused(error, group, args)),
-                None if quiet.is_some() || self.consumer.member_epoch().is_some() => {
-                    quiet = Some(quiet.unwrap_or_default() + POLL_INTERVAL);
-                }
-                None => {}
-            }
-            if committed.elapsed() >= self.interval {
-                self.commit()?;
-                committed = Instant::now();
-                is_check_due = true;
-            }
-            if let Some(ends) = self.ends.as_mut().filter(|_| is_check_due)
-                && ends.are_reached(&mut self.consumer).await
-            {
+    fn print<'a>(&'a mut self, group: &'a str, args: &'a ConsumeArgs) -> BoxFuture<'a, Result<(), CliError>> {
+        Box::pin(async move {
+            if self.shared.lock().printer.next() == Next::Stop {
                 return Ok(());
             }
-            warnings.check(&self.consumer);
-            let Some(idle) = idle else { continue };
-            match quiet {
-                Some(quiet) if quiet >= idle => {
-                    return match self.unread() {
-                        None => Ok(()),
-                        Some(why) => Err(CliError::failed(format_args!("some records may be unread: {why}"))),
-                    };
+            let idle = args.timeout_ms.map(|ms| Duration::from_millis(ms).max(POLL_INTERVAL));
+            let begun = Instant::now();
+            let (mut committed, mut warnings) = (Instant::now(), Warnings::default());
+            // How long no record has arrived since the last record, or since joining. `None` before joining.
+            let mut quiet: Option<Duration> = None;
+            loop {
+                // Let signal handling run, even if there are always more records.
+                yield_now().await;
+                let ready = tokio::time::timeout(Duration::ZERO, self.consumer.next_chunk()).await;
+                let came = match ready {
+                    Ok(came) => Some(came),
+                    Err(_) => {
+                        // No record is ready: flush the output before waiting.
+                        self.shared.lock().printer.flush()?;
+                        check_reader()?;
+                        tokio::time::timeout(POLL_INTERVAL, self.consumer.next_chunk()).await.ok()
+                    }
+                };
+                print_changes(self.consumer.take_changes());
+                let mut is_check_due = came.is_none();
+                match came {
+                    Some(Ok(mut chunk)) => {
+                        warnings.warned &= warnings.failing_since.is_some();
+                        let (upto, next) = self.shared.print(&chunk)?;
+                        if next == Next::Stop {
+                            return Ok(());
+                        }
+                        chunk.first_wanted = upto;
+                        self.consumer.put_back(chunk);
+                        quiet = Some(Duration::ZERO);
+                    }
+                    Some(Err(error)) if error.retriable() => {
+                        warnings.warn(&error);
+                        tokio::time::sleep(POLL_INTERVAL).await;
+                        quiet = quiet.map(|quiet| quiet + POLL_INTERVAL);
+                    }
+                    Some(Err(error)) => return Err(refused(error, group, args)),
+                    None if quiet.is_some() || self.consumer.member_epoch().is_some() => {
+                        quiet = Some(quiet.unwrap_or_default() + POLL_INTERVAL);
+                    }
+                    None => {}
                 }
-                None if begun.elapsed() >= idle.max(MIN_JOIN_TIME) => {
-                    let waited = begun.elapsed().as_secs();
-                    let why = self.consumer.last_failure().map(|why| format!(": {why}")).unwrap_or_default();
-                    return Err(CliError::failed(format_args!(
-                        "group {group} could not be joined within {waited} s{why}"
-                    ))
-                    .with_hint("is a coordinator running? See: thalweg cluster describe"));
+                if committed.elapsed() >= self.interval {
+                    self.commit()?;
+                    committed = Instant::now();
+                    is_check_due = true;
                 }
-                _ => {}
+                if let Some(ends) = self.ends.as_mut().filter(|_| is_check_due)
+                    && ends.are_reached(&mut self.consumer).await
+                {
+                    return Ok(());
+                }
+                warnings.check(&self.consumer);
+                let Some(idle) = idle else { continue };
+                match quiet {
+                    Some(quiet) if quiet >= idle => {
+                        return match self.unread() {
+                            None => Ok(()),
+                            Some(why) => {
+                                Err(CliError::failed(format_args!("some records may be unread: {why}")))
+                            }
+                        };
+                    }
+                    None if begun.elapsed() >= idle.max(MIN_JOIN_TIME) => {
+                        let waited = begun.elapsed().as_secs();
+                        let why =
+                            self.consumer.last_failure().map(|why| format!(": {why}")).unwrap_or_default();
+                        return Err(CliError::failed(format_args!(
+                            "group {group} could not be joined within {waited} s{why}"
+                        ))
+                        .with_hint("is a coordinator running? See: thalweg cluster describe"));
+                    }
+                    _ => {}
+                }
             }
-        }
+        })
     }
 
     /// Returns why there may be unread records.

@@ -4,6 +4,7 @@ use super::ends::Ends;
 use super::last_records;
 use super::printer::{Next, Printer};
 use super::topics::PatternTopics;
+use futures_util::future::BoxFuture;
 use std::time::Duration;
 use thalweg_cli_base::args::records::ConsumeArgs;
 use thalweg_cli_base::connect::refused;
@@ -69,49 +70,55 @@ impl Reader {
     }
 
     /// Prints until `--max-records` or `--until-end` is reached, or no record has arrived for `--timeout-ms`.
-    pub async fn print(&mut self, printer: &mut Printer, args: &ConsumeArgs) -> Result<(), CliError> {
-        let idle = args.timeout_ms.map(Duration::from_millis);
-        if printer.next() == Next::Stop {
-            return Ok(());
-        }
-        let mut scratch = Vec::new();
-        while self.ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
-            // Let signal handling run, even if there are always more records.
-            yield_now().await;
-            let ready = tokio::time::timeout(Duration::ZERO, self.reader.next()).await;
-            let chunk = match ready {
-                Ok(chunk) => chunk,
-                Err(_) => {
-                    // No record is ready: flush the output before waiting.
-                    printer.flush()?;
-                    match self.wait(idle, args).await? {
-                        Some(chunk) => chunk,
-                        None => return Ok(()),
-                    }
-                }
-            };
-            self.follow_changes(false);
-            self.add_new_topics(args).await?;
-            let chunk = match chunk {
-                Ok(chunk) => chunk,
-                Err(error) => {
-                    skip_deleted_records(&mut self.reader, error, args.offset).await?;
-                    continue;
-                }
-            };
-            let end = match &self.ends {
-                None => Offset(i64::MAX),
-                // Records after the end were written while the command ran.
-                Some(ends) => ends.end_of(&chunk.topic, chunk.partition).unwrap_or(Offset::ZERO),
-            };
-            if printer.chunk_until(&chunk, &mut scratch, end, Duration::MAX)?.1 == Next::Stop {
+    pub fn print<'a>(
+        &'a mut self,
+        printer: &'a mut Printer,
+        args: &'a ConsumeArgs,
+    ) -> BoxFuture<'a, Result<(), CliError>> {
+        Box::pin(async move {
+            let idle = args.timeout_ms.map(Duration::from_millis);
+            if printer.next() == Next::Stop {
                 return Ok(());
             }
-            if let Some(ends) = &mut self.ends {
-                ends.read(&chunk);
+            let mut scratch = Vec::new();
+            while self.ends.as_ref().is_none_or(|ends| !ends.are_reached()) {
+                // Let signal handling run, even if there are always more records.
+                yield_now().await;
+                let ready = tokio::time::timeout(Duration::ZERO, self.reader.next()).await;
+                let chunk = match ready {
+                    Ok(chunk) => chunk,
+                    Err(_) => {
+                        // No record is ready: flush the output before waiting.
+                        printer.flush()?;
+                        match self.wait(idle, args).await? {
+                            Some(chunk) => chunk,
+                            None => return Ok(()),
+                        }
+                    }
+                };
+                self.follow_changes(false);
+                self.add_new_topics(args).await?;
+                let chunk = match chunk {
+                    Ok(chunk) => chunk,
+                    Err(error) => {
+                        skip_deleted_records(&mut self.reader, error, args.offset).await?;
+                        continue;
+                    }
+                };
+                let end = match &self.ends {
+                    None => Offset(i64::MAX),
+                    // Records after the end were written while the command ran.
+                    Some(ends) => ends.end_of(&chunk.topic, chunk.partition).unwrap_or(Offset::ZERO),
+                };
+                if printer.chunk_until(&chunk, &mut scratch, end, Duration::MAX)?.1 == Next::Stop {
+                    return Ok(());
+                }
+                if let Some(ends) = &mut self.ends {
+                    ends.read(&chunk);
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Waits for data. Returns `None` if nothing arrived within `idle`. If the brokers are unreachable, fails

@@ -78,66 +78,69 @@ impl UntilSignal<'_, '_> {
     }
 }
 
-async fn write(
-    sending: &Sending<'_>,
-    producer: &mut TransactionalProducer,
-    input: &mut UntilSignal<'_, '_>,
-    committed: &mut Committed,
-) -> Result<(), CliError> {
-    let is_whole = sending.args.transaction_ms.is_none() && sending.args.transaction_records.is_none();
-    // While the input is idle, no transaction is open.
-    while let Some(first) = input.next().await? {
-        let mut transaction = producer.begin().await.map_err(|error| refused(sending, &error))?;
-        let (open, mut noted) = mpsc::channel(1);
-        let target = Target::Transaction(&transaction, open);
-        let (mut next, mut count, mut is_read) = (Some(first), 0, true);
-        let until = sending.args.transaction_ms.map(|millis| Instant::now() + Duration::from_millis(millis));
-        while let Some(record) = next {
-            if !sending.send(&target, input.input, &record).await? {
-                // A record has failed, which the commit reports, or nobody reads the output any more.
-                is_read = sending.results.failed() > 0;
-                break;
+fn write<'a>(
+    sending: &'a Sending<'a>,
+    producer: &'a mut TransactionalProducer,
+    input: &'a mut UntilSignal<'_, '_>,
+    committed: &'a mut Committed,
+) -> BoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move {
+        let is_whole = sending.args.transaction_ms.is_none() && sending.args.transaction_records.is_none();
+        // While the input is idle, no transaction is open.
+        while let Some(first) = input.next().await? {
+            let mut transaction = producer.begin().await.map_err(|error| refused(sending, &error))?;
+            let (open, mut noted) = mpsc::channel(1);
+            let target = Target::Transaction(&transaction, open);
+            let (mut next, mut count, mut is_read) = (Some(first), 0, true);
+            let until =
+                sending.args.transaction_ms.map(|millis| Instant::now() + Duration::from_millis(millis));
+            while let Some(record) = next {
+                if !sending.send(&target, input.input, &record).await? {
+                    // A record has failed, which the commit reports, or nobody reads the output any more.
+                    is_read = sending.results.failed() > 0;
+                    break;
+                }
+                count += 1;
+                if Some(count) == sending.args.transaction_records {
+                    break;
+                }
+                next = match until {
+                    None => input.next().await?,
+                    // `timeout_at` does not check the time if a record is ready.
+                    Some(until) if Instant::now() >= until => None,
+                    Some(until) => timeout_at(until, input.next()).await.unwrap_or(Ok(None))?,
+                };
             }
-            count += 1;
-            if Some(count) == sending.args.transaction_records {
-                break;
+            drop(target);
+            if !is_read {
+                // The printer's error ends the command, but has no message if a pipe was closed. Standard error
+                // may be the same pipe, and then `eprintln!` would panic before the abort.
+                let _ = writeln!(
+                    io::stderr(),
+                    "error: the transaction is aborted, because standard output cannot be written \
+                     (records committed before it: {})",
+                    committed.records
+                );
+                return Ok(());
             }
-            next = match until {
-                None => input.next().await?,
-                // `timeout_at` does not check the time if a record is ready.
-                Some(until) if Instant::now() >= until => None,
-                Some(until) => timeout_at(until, input.next()).await.unwrap_or(Ok(None))?,
-            };
+            if input.is_stopped && is_whole {
+                return Err(CliError::failed(
+                    "stopped: the transaction is aborted, and none of its records count",
+                ));
+            }
+            commit(sending, &mut transaction).await?;
+            // The callbacks of the last records may still run. Their lines come before the one below.
+            noted.recv().await;
+            committed.records += count;
+            committed.transactions += 1;
+            if let Some(printer) = &sending.printer
+                && let Some(ticket) = printer.ticket().await
+            {
+                ticket.print_committed(count);
+            }
         }
-        drop(target);
-        if !is_read {
-            // The printer's error ends the command, but has no message if a pipe was closed. Standard error
-            // may be the same pipe, and then `eprintln!` would panic before the abort.
-            let _ = writeln!(
-                io::stderr(),
-                "error: the transaction is aborted, because standard output cannot be written \
-                 (records committed before it: {})",
-                committed.records
-            );
-            return Ok(());
-        }
-        if input.is_stopped && is_whole {
-            return Err(CliError::failed(
-                "stopped: the transaction is aborted, and none of its records count",
-            ));
-        }
-        commit(sending, &mut transaction).await?;
-        // The callbacks of the last records may still run. Their lines come before the one below.
-        noted.recv().await;
-        committed.records += count;
-        committed.transactions += 1;
-        if let Some(printer) = &sending.printer
-            && let Some(ticket) = printer.ticket().await
-        {
-            ticket.print_committed(count);
-        }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 async fn commit(sending: &Sending<'_>, transaction: &mut Transaction<'_>) -> Result<(), CliError> {

@@ -9,7 +9,7 @@ use super::inbox::{Inbox, LaneOwner};
 use super::lane::{Lane, Reroute};
 use super::queue::Drained;
 use super::shared::Shared;
-use super::stream_commit::{EarlyBatches, SentCommit};
+use super::stream_commit::{CommitIdentities, SentCommit};
 use crate::ClientError;
 use crate::error::describe;
 use crate::metadata::Leader;
@@ -197,7 +197,7 @@ impl Sender {
     }
 
     /// Set while held batches may be sent behind the unanswered commit.
-    fn ahead(&self) -> Option<EarlyBatches> {
+    fn ahead(&self) -> Option<CommitIdentities> {
         self.commit.as_ref()?.ahead
     }
 
@@ -391,7 +391,7 @@ impl Sender {
 fn next_batch(
     lane: &mut Lane,
     shared: &Shared,
-    ahead: Option<EarlyBatches>,
+    ahead: Option<CommitIdentities>,
     now: Instant,
 ) -> Drained<(Bytes, Option<TraceContext>)> {
     loop {

@@ -4,7 +4,7 @@ use super::config::ProducerConfig;
 use super::inbox::Inbox;
 use super::lane::Lane;
 use super::memory::Memory;
-use super::stream_commit::{CommitRoute, EarlyBatches};
+use super::stream_commit::{CommitIdentities, CommitRoute};
 use super::topics::Topics;
 use super::tracker::{Outcomes, Tracker};
 use super::window::Identity;
@@ -100,7 +100,7 @@ impl Shared {
     /// Lets the held records be sent with this identity.
     pub(crate) fn release_held(&self, identity: Identity) {
         let change = self.transaction_change.lock().unwrap_or_else(PoisonError::into_inner);
-        let expected = self.identity().and_then(EarlyBatches::of);
+        let expected = self.identity().and_then(CommitIdentities::of);
         if expected.is_some_and(|expected| expected.next != identity) {
             // Some of them may have the expected epoch already.
             self.tracker.fail_held();

@@ -25,7 +25,7 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Commit {
     message: ProduceStreamCommit,
-    ahead: Option<EarlyBatches>,
+    ahead: Option<CommitIdentities>,
     next: oneshot::Sender<Identity>,
 }
 
@@ -33,25 +33,25 @@ pub(crate) struct Commit {
 pub(crate) struct SentCommit {
     correlation: u64,
     /// Set if held batches may follow this commit.
-    pub(crate) ahead: Option<EarlyBatches>,
+    pub(crate) ahead: Option<CommitIdentities>,
     next: oneshot::Sender<Identity>,
 }
 
 /// Lets the held batches of the next transaction be sent behind a commit.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct EarlyBatches {
+pub(crate) struct CommitIdentities {
     /// The identity of the transaction that is being committed.
     pub(crate) committing: Identity,
     /// The identity that the next transaction gets if the commit succeeds.
     pub(crate) next: Identity,
 }
 
-impl EarlyBatches {
+impl CommitIdentities {
     /// `None` if the epochs are nearly used up, because the next transaction may then get a new producer id.
-    pub(crate) fn of(committing: Identity) -> Option<EarlyBatches> {
+    pub(crate) fn of(committing: Identity) -> Option<CommitIdentities> {
         let epoch = ProducerEpoch(committing.epoch.get().checked_add(1)?);
         (epoch < LAST_PRODUCER_EPOCH)
-            .then_some(EarlyBatches { committing, next: Identity { epoch, ..committing } })
+            .then_some(CommitIdentities { committing, next: Identity { epoch, ..committing } })
     }
 }
 
@@ -71,7 +71,7 @@ impl CommitRoute {
         &self,
         id: &str,
         identity: Identity,
-        ahead: Option<EarlyBatches>,
+        ahead: Option<CommitIdentities>,
         limit: Duration,
     ) -> Option<Identity> {
         let inbox = std::mem::take(&mut *self.lock()).upgrade()?;

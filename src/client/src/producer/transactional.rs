@@ -7,7 +7,7 @@ use super::delivery::BatchState;
 use super::error::DeliveryError;
 use super::queue::QueueState;
 use super::shared::Shared;
-use super::stream_commit::EarlyBatches;
+use super::stream_commit::CommitIdentities;
 use super::tracker::Outcomes;
 use super::window::Identity;
 use crate::{Acks, Client, ConfigError};
@@ -95,7 +95,7 @@ impl Producer {
         let shared = self.shared();
         // With tracing on, use EndTransaction: a commit on a stream has no span.
         let id = shared.transactional_id.as_deref().filter(|_| !shared.client.tracing().is_on())?;
-        let ahead = EarlyBatches::of(identity).filter(|_| shared.tracker.has_held());
+        let ahead = CommitIdentities::of(identity).filter(|_| shared.tracker.has_held());
         shared.commit_route.commit(id, identity, ahead, shared.config.max_block).await
     }
 

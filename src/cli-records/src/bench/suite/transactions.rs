@@ -109,7 +109,7 @@ impl Suite<'_> {
                     transaction.commit_and_begin().await.map_err(CliError::failed)?;
                 }
                 let sent = Instant::now();
-                transaction.commit().await.map_err(CliError::failed)?;
+                commit(&mut transaction).await?;
                 sides.transactional.commits.add(sent.elapsed());
             }
             sides.transactional.seconds += begun.elapsed().as_secs_f64();
@@ -373,6 +373,11 @@ fn send_for<'a>(
         }
         Ok(sent)
     })
+}
+
+/// Commits a transaction.
+fn commit<'a>(transaction: &'a mut Transaction<'_>) -> BoxFuture<'a, Result<(), CliError>> {
+    Box::pin(async move { transaction.commit().await.map_err(CliError::failed) })
 }
 
 /// Writes one record without a transaction, and waits for its acknowledgement.
