@@ -16,7 +16,6 @@ use crate::membership::{Heartbeats, Identity, Membership, register};
 use crate::metrics::CoordinatorSource;
 use crate::node::Node;
 use crate::seams::CoordinatorSeams;
-use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -65,29 +64,24 @@ impl Coordinator {
     ///
     /// `shutdown` stops the coordinator cleanly: its shards move to others first. Dropping everything
     /// simulates a crash.
-    // Returns a box, because the compiler translates an `async fn` again in each crate that awaits it.
-    pub fn start_with(
+    pub async fn start_with(
         config: CoordinatorConfig,
         seams: CoordinatorSeams,
         shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<CoordinatorHandle, StartError>> {
-        Box::pin(async move {
-            config.validate()?;
-            // The parts have their own shutdown. If a part fails, only this coordinator stops. And the parts
-            // keep running while the shards move to others.
-            let supervisor = Supervisor::new(Shutdown::new());
-            let controlled_shutdown = Arc::new(OnceLock::new());
-            supervisor.spawn(
-                "stop",
-                stop(shutdown, supervisor.shutdown().clone(), Arc::clone(&controlled_shutdown)),
-            );
-            let started = start(config, seams, &supervisor, &controlled_shutdown).await;
-            if started.is_err() {
-                supervisor.shutdown().trigger();
-                let _ = supervisor.join(FAILED_START_TIMEOUT).await;
-            }
-            started
-        })
+    ) -> Result<CoordinatorHandle, StartError> {
+        config.validate()?;
+        // The parts have their own shutdown. If a part fails, only this coordinator stops. And the parts
+        // keep running while the shards move to others.
+        let supervisor = Supervisor::new(Shutdown::new());
+        let controlled_shutdown = Arc::new(OnceLock::new());
+        supervisor
+            .spawn("stop", stop(shutdown, supervisor.shutdown().clone(), Arc::clone(&controlled_shutdown)));
+        let started = start(config, seams, &supervisor, &controlled_shutdown).await;
+        if started.is_err() {
+            supervisor.shutdown().trigger();
+            let _ = supervisor.join(FAILED_START_TIMEOUT).await;
+        }
+        started
     }
 }
 
@@ -126,16 +120,14 @@ impl CoordinatorHandle {
     }
 
     /// Waits until the coordinator has stopped, because of its shutdown or because a part failed.
-    pub fn join(self) -> BoxFuture<'static, Result<(), CoordinatorError>> {
-        Box::pin(async move {
-            let ended = self.supervisor.join(self.node.config.intervals.shutdown).await;
-            if self.node.metadata.is_outdated() {
-                return Err(CoordinatorError::OtherHistory);
-            }
-            ended?;
-            tracing::info!(coordinator = %self.node.config.node_id, "coordinator stopped");
-            Ok(())
-        })
+    pub async fn join(self) -> Result<(), CoordinatorError> {
+        let ended = self.supervisor.join(self.node.config.intervals.shutdown).await;
+        if self.node.metadata.is_outdated() {
+            return Err(CoordinatorError::OtherHistory);
+        }
+        ended?;
+        tracing::info!(coordinator = %self.node.config.node_id, "coordinator stopped");
+        Ok(())
     }
 }
 

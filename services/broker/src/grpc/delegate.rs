@@ -28,14 +28,15 @@ macro_rules! delegate {
             'handler: 'call,
             Self: 'call,
         {
-            #[inline]
-            fn boxed(
+            // Inlining would put it under the bounds again. It is generic to be compiled with its caller.
+            #[inline(never)]
+            fn boxed<const GENERIC: bool>(
                 handler: &$Handler,
                 request: tonic::Request<$Request>,
             ) -> thalweg_proto::Answering<'_, $Answer> {
                 Box::pin(delegate!(@call $with handler.$method(request)))
             }
-            boxed(self, request)
+            boxed::<true>(self, request)
         }
     )+};
     ($Handler:ty $(=> $with:ident)?: $($methods:tt)+) => {

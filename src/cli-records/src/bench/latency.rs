@@ -41,16 +41,16 @@ pub async fn run(client: &Client, args: &LatencyBench) -> Result<Report, CliErro
 
 /// Runs the benchmark on partition 0 of a topic, with one record per batch.
 pub async fn measure(client: &Client, args: &LatencyBench, topic: &str) -> Result<Report, CliError> {
-    let mut load = Load::open(client, args, topic).await?;
+    let load = Load::open(client, args, topic).await?;
     let admin = client.admin();
     let meter = CpuMeter::start(&admin).await?;
-    let run = load.run().await?;
+    let (load, run) = load.run().await?;
     let usage = meter.stop().await?;
     // Measure the reader in a second run, because waking up a reader for each record slows down the first
     // measurement.
     let end_to_end = if args.in_flight == 1 {
         let reader = Reader::start(client, topic, PARTITION).await?;
-        let run = load.run().await?;
+        let (_, run) = load.run().await?;
         reader.finish(&run.sent_at).await?.percentiles()
     } else {
         None
@@ -72,31 +72,34 @@ pub async fn acknowledgements(
     args: &LatencyBench,
     topic: &str,
 ) -> Result<Samples, CliError> {
-    Ok(Load::open(client, args, topic).await?.run().await?.samples)
+    let (_, run) = Load::open(client, args, topic).await?.run().await?;
+    Ok(run.samples)
 }
 
 /// Opens a stream and sends a first batch. Retries, because the leader of a new topic may not be ready yet.
-async fn open(
-    client: &Client,
-    topic: &str,
+fn open<'a>(
+    client: &'a Client,
+    topic: &'a str,
     partition: PartitionId,
     acks: Acks,
-    batch: &bytes::Bytes,
-) -> Result<RawProduceStream, CliError> {
-    let begun = Instant::now();
-    loop {
-        let tried = async {
-            let mut stream = client.produce_stream(topic, partition, acks).await?;
-            stream.send(batch.clone()).await?;
-            stream.next_ack().await.map(|_| stream)
-        };
-        match tried.await {
-            Err(error) if error.retriable() && begun.elapsed() < OPENS_WITHIN => {
-                tokio::time::sleep(OPEN_AGAIN).await;
+    batch: &'a bytes::Bytes,
+) -> BoxFuture<'a, Result<RawProduceStream, CliError>> {
+    Box::pin(async move {
+        let begun = Instant::now();
+        loop {
+            let tried = async {
+                let mut stream = client.produce_stream(topic, partition, acks).await?;
+                stream.send(batch.clone()).await?;
+                stream.next_ack().await.map(|_| stream)
+            };
+            match tried.await {
+                Err(error) if error.retriable() && begun.elapsed() < OPENS_WITHIN => {
+                    tokio::time::sleep(OPEN_AGAIN).await;
+                }
+                tried => return tried.map_err(CliError::failed),
             }
-            tried => return tried.map_err(CliError::failed),
         }
-    }
+    })
 }
 
 /// Sends requests on one stream, with a limited rate and number in flight.
@@ -132,37 +135,41 @@ impl Load {
         Ok(Load { stream, batch, until, rate, in_flight: args.in_flight })
     }
 
-    fn run(&mut self) -> BoxFuture<'_, Result<Run, CliError>> {
-        Box::pin(async move {
-            let start = Instant::now();
-            let mut pending: VecDeque<Instant> = VecDeque::with_capacity(self.in_flight);
-            let (mut run, mut sent) = (Run::default(), 0u64);
-            loop {
-                let more = match self.until {
-                    Until::Records(records) => sent < records,
-                    Until::Elapsed(time) => start.elapsed() < time,
-                };
-                if more && pending.len() < self.in_flight {
-                    if let Some(rate) = self.rate {
-                        let due = start + Duration::from_secs_f64(sent as f64 / rate);
-                        if pending.is_empty() && due > Instant::now() {
-                            tokio::time::sleep_until(due.into()).await;
-                        }
+    /// Runs in a task of its own, so that an answer wakes no other code of the command.
+    fn run(mut self) -> BoxFuture<'static, Result<(Load, Run), CliError>> {
+        let task = tokio::spawn(async move { self.send_all().await.map(|run| (self, run)) });
+        Box::pin(async { task.await.map_err(CliError::failed)? })
+    }
+
+    async fn send_all(&mut self) -> Result<Run, CliError> {
+        let start = Instant::now();
+        let mut pending: VecDeque<Instant> = VecDeque::with_capacity(self.in_flight);
+        let (mut run, mut sent) = (Run::default(), 0u64);
+        loop {
+            let more = match self.until {
+                Until::Records(records) => sent < records,
+                Until::Elapsed(time) => start.elapsed() < time,
+            };
+            if more && pending.len() < self.in_flight {
+                if let Some(rate) = self.rate {
+                    let due = start + Duration::from_secs_f64(sent as f64 / rate);
+                    if pending.is_empty() && due > Instant::now() {
+                        tokio::time::sleep_until(due.into()).await;
                     }
-                    pending.push_back(Instant::now());
-                    self.stream.send(self.batch.clone()).await.map_err(CliError::failed)?;
-                    sent += 1;
-                    continue;
                 }
-                let Some(begun) = pending.pop_front() else { return Ok(run) };
-                let ack = self.stream.next_ack().await.map_err(CliError::failed)?;
-                run.samples.add(begun.elapsed());
-                if self.in_flight == 1 {
-                    run.sent_at.push((ack.base_offset, begun));
-                }
-                run.acknowledged += 1;
+                pending.push_back(Instant::now());
+                self.stream.send(self.batch.clone()).await.map_err(CliError::failed)?;
+                sent += 1;
+                continue;
             }
-        })
+            let Some(begun) = pending.pop_front() else { return Ok(run) };
+            let ack = self.stream.next_ack().await.map_err(CliError::failed)?;
+            run.samples.add(begun.elapsed());
+            if self.in_flight == 1 {
+                run.sent_at.push((ack.base_offset, begun));
+            }
+            run.acknowledged += 1;
+        }
     }
 }
 

@@ -177,6 +177,7 @@ pub fn restamp(batch: &Bytes, stamp: ProducerStamp) -> Result<Bytes, BatchError>
 }
 
 /// The maximum number of bytes that a record with these fields adds to a batch.
+#[inline]
 pub fn record_size_bound(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header<'_>]) -> usize {
     let length = body_len(i64::MAX, i32::MAX, key, value, headers);
     varint::len(length as i64) + length
