@@ -154,6 +154,7 @@ impl fmt::Debug for Dialer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tower::Service;
 
     #[tokio::test]
     async fn addresses_are_host_and_port() {
