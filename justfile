@@ -9,12 +9,17 @@ check:
     cargo clippy --workspace --all-targets --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
     buf lint
+    for released in tests/released/*.binpb; do buf breaking --against "$released" || exit 1; done
     cargo deny check bans licenses sources
 
 # Fix formatting and simple clippy warnings
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+# Generate the Rust code of the protos
+protos:
+    cargo run -p thalweg-proto-generator
 
 # Run all tests
 test:

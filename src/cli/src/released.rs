@@ -6,10 +6,12 @@
 
 use crate::args::Cli;
 use clap::{Command, CommandFactory};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES};
+use thalweg_runtime::telemetry::settings::Settings;
 
 /// The names of this version, one line each.
 fn names() -> BTreeSet<String> {
@@ -17,6 +19,7 @@ fn names() -> BTreeSet<String> {
     let mut program = Cli::command();
     program.build();
     add_command(&program, "", &mut names);
+    names.extend(telemetry_variables().iter().map(|name| format!("environment {name}")));
     names.extend(CATALOGUE.iter().map(|key| format!("setting {}", key.name)));
     let metrics: [&[&'static Family]; 8] = [
         &PROCESS_FAMILIES,
@@ -33,6 +36,22 @@ fn names() -> BTreeSet<String> {
         names.extend(family.labels.iter().map(|label| format!("metric {} label {label}", family.name)));
     }
     names
+}
+
+/// The `OTEL_*` variables that a server reads when it exports everything.
+fn telemetry_variables() -> Vec<String> {
+    let asked = RefCell::new(Vec::new());
+    Settings::read("thalweg", &|name| {
+        asked.borrow_mut().push(name.to_owned());
+        let value = match name {
+            "OTEL_EXPORTER_OTLP_ENDPOINT" => "localhost:4317",
+            "OTEL_TRACES_SAMPLER" => "traceidratio",
+            _ if name.ends_with("_EXPORTER") => "otlp",
+            _ => return None,
+        };
+        Some(value.to_owned())
+    });
+    asked.into_inner()
 }
 
 /// Adds a command with its flags, environment variables and subcommands. `path` is the text that a user types
