@@ -10,7 +10,7 @@
 //!   brokers ◀── WatchImage: a snapshot, then the committed commands ◀───────────────────┘
 //! ```
 //! The leading controller also runs the duties: it fences brokers and coordinators, moves replicas and
-//! leaders, creates the topic `__consumer_offsets`, and records the controllers' addresses.
+//! leaders, creates the internal topics, and records the controllers' addresses.
 #![forbid(unsafe_code)]
 
 mod broker_heartbeats;
