@@ -154,7 +154,7 @@ mod tests {
         let again = (BrokerId(1), BrokerEpoch(8));
         assert!(
             sessions.expired([again].into_iter(), TIMEOUTS, at(18)).is_empty(),
-            "a new incarnation begins anew"
+            "a new incarnation begins again"
         );
     }
 

@@ -226,7 +226,7 @@ impl Heartbeats {
                     tokio::time::sleep_until(self.born + MIN_INCARNATION_TIME).await;
                     self.born = Instant::now();
                     self.who.incarnation = rand::random();
-                    self.register_again("beginning anew").await?;
+                    self.register_again("starting again").await?;
                 }
             }
             tokio::time::sleep(backoff.next_pause(rand::random())).await;

@@ -75,6 +75,9 @@ impl CliError {
                 "a later command with this transactional id has replaced this one; to run both, give each its own id"
                     .to_owned(),
             ),
+            ErrorCode::TransactionAborted => {
+                Some("run the command again with the records that were not committed".to_owned())
+            }
             ErrorCode::StorageError => {
                 Some("check the free space on the broker's disk, and the broker's log".to_owned())
             }

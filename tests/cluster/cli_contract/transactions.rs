@@ -121,7 +121,8 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
     producer.write(b"late\n");
     producer.close_stdin();
     assert_eq!(producer.wait().code(), Some(1));
-    assert!(producer.stderr_text().contains("aborted"));
+    let error = producer.stderr_text();
+    assert!(error.contains("aborted") && error.contains("hint: run the command again"), "{error}");
     await_markers(&dev, "t");
     assert_eq!(committed(&dev, "t"), "");
 }

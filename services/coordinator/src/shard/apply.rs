@@ -79,7 +79,7 @@ impl Shard {
                 self.timers.set(Timer::Member(group.clone(), id.clone()), session.timer_at.take(), None);
                 if let Some(held) = session.held {
                     self.held.remove(&held.call);
-                    let message = format!("the member {id} is not in the group any more; join anew");
+                    let message = format!("the member {id} is not in the group any more; join again");
                     let refusal = Refusal::field(ErrorCode::UnknownMember, "member_id", message);
                     self.answer(group, held.call, Err(refusal), out);
                 }

@@ -254,7 +254,7 @@ impl Shard {
             // image is older than the one with which the offset was committed. Neither answer would be safe
             // until that is clear.
             let message =
-                format!("the coordinator does not know yet whether the topic {name} was created anew");
+                format!("the coordinator does not know yet whether the topic {name} was created again");
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
         }
         Ok(found

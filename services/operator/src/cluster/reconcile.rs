@@ -89,8 +89,8 @@ impl<C: Connect> Reconciler<'_, C> {
         {
             // The answers of another cluster say nothing about the brokers that run here.
             let message = format!(
-                "the brokers are of cluster {before}, and spec.bootstrap leads to cluster {}: correct it; if the cluster was founded \
-                 anew, make the Cluster resource anew",
+                "the brokers are of cluster {before}, and spec.bootstrap leads to cluster {}: correct it; if the cluster was set up \
+                 again, create the Cluster resource again",
                 answer.view.id
             );
             return self.refuse(status, "OtherCluster", message).await;

@@ -60,7 +60,7 @@ pub struct ProduceArgs {
     /// that kind, else lines]
     #[arg(long, env = "THALWEG_INPUT", value_enum, value_name = "lines|json", ignore_case = true, aliases = ["input-format", "format"])]
     pub input: Option<InputFormat>,
-    /// Text between the key and the value of a line, for example ':' or '\\t' for a tab. A line without this
+    /// Text between the key and the value of a line, for example ':' or '\t' for a tab. A line without this
     /// text has no key
     #[arg(long, short_alias = 'K', env = "THALWEG_KEY_SEPARATOR", value_name = "S", value_parser = key_separator)]
     pub key_separator: Option<KeySeparator>,
@@ -112,7 +112,8 @@ pub struct ProduceArgs {
     /// Commit this number of milliseconds after the first record of a transaction
     #[arg(long, env = "THALWEG_TRANSACTION_MS", value_name = "MS", requires = "transactional_id", value_parser = millis)]
     pub transaction_ms: Option<u64>,
-    /// Milliseconds after which the servers abort a transaction that is still open
+    /// Milliseconds after which the servers abort a transaction that is still open. Has no effect without
+    /// --transactional-id
     #[arg(long, env = "THALWEG_TRANSACTION_TIMEOUT_MS", value_name = "MS", default_value_t = 60_000, value_parser = millis)]
     pub transaction_timeout_ms: u64,
 }

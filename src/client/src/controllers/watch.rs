@@ -30,7 +30,7 @@ enum WatchError {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the controllers' metadata (version {theirs}) does not continue what this service has (version {ours}): the controllers were restored \
-     from an older copy, or founded anew"
+     from an older copy, or set up again"
 )]
 pub struct OtherHistory {
     ours: MetadataVersion,

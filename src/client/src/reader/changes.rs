@@ -49,7 +49,7 @@ impl fmt::Display for TopicChange {
                 )
             }
             TopicChange::CreatedAnew { topic } => {
-                write!(f, "{topic} was deleted and created anew; it is read from its beginning")
+                write!(f, "{topic} was deleted and created again; it is read from its beginning")
             }
             TopicChange::PartitionsAdded { topic, partitions } => {
                 let last = partitions.end.saturating_sub(1);

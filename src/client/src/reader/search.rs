@@ -142,7 +142,7 @@ async fn find(client: &Client, key: &Key, wanted: &SearchTarget, stale: bool) ->
         SearchMode::Cached | SearchMode::Refresh => None,
     };
     if place.is_recreated() && !wanted.follows {
-        let message = format!("the topic {topic} was deleted and created anew");
+        let message = format!("the topic {topic} was deleted and created again");
         return Err(ApiError::new(ErrorCode::UnknownTopic, message).into());
     }
     if place.is_recreated() && metadata.partition(partition).is_none() {

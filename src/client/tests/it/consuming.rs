@@ -154,7 +154,7 @@ async fn a_removed_member_joins_again_and_its_old_commits_are_refused() {
             }
         }
     };
-    let record = tokio::time::timeout(LONG, again).await.expect("it joins anew");
+    let record = tokio::time::timeout(LONG, again).await.expect("it joins again");
     assert_eq!(record.offset, Offset(20), "from what was committed");
     assert_eq!(
         (listener.all("lost"), listener.all("assigned"), listener.all("revoked")),
@@ -186,7 +186,7 @@ async fn offsets_from_before_a_lost_session_are_not_committed() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(LONG, back).await.expect("it joins anew");
+    tokio::time::timeout(LONG, back).await.expect("it joins again");
     let refused = consumer.commit().await.unwrap_err();
     assert_eq!(refused.code(), Some(ErrorCode::StaleMemberEpoch), "{refused}");
     let named = [(at(0), OffsetAndMetadata::from(Offset(130)))];

@@ -262,7 +262,7 @@ mod tests {
                 panic!("nine stay")
             };
             assert!(!only(&without).header.attributes.has_delete_horizon());
-            let Retained::Some(with) = retain(|_| true) else { panic!("it is written anew") };
+            let Retained::Some(with) = retain(|_| true) else { panic!("it is rewritten") };
             let with = only(&with);
             assert_eq!((with.header.base_timestamp, with.header.record_count), (Timestamp(99_999), 10));
             assert!(with.header.attributes.has_delete_horizon());

@@ -330,7 +330,7 @@ fn reports_contain_the_last_applied_step() {
     // After joining again, the member has not applied any step.
     member.answered(third.number, refused(ErrorCode::FencedMemberEpoch), s(0.4));
     assert!(matches!(member.poll(s(0.4)), Some(Event::Lost { .. })));
-    let anew = sent(&mut member, 0.4);
-    assert_eq!((anew.epoch, anew.heard), (MemberEpoch::JOIN, None));
-    assert!(anew.number > join.number);
+    let rejoin = sent(&mut member, 0.4);
+    assert_eq!((rejoin.epoch, rejoin.heard), (MemberEpoch::JOIN, None));
+    assert!(rejoin.number > join.number);
 }

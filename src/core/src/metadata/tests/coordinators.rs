@@ -355,14 +355,14 @@ proptest! {
                     continue;
                 };
                 let changed = old.coordinator != now.coordinator;
-                let anew = changed || (restarted.is_some() && now.coordinator == restarted);
-                prop_assert_eq!(now.epoch.get(), old.epoch.get() + i32::from(anew));
-                let written_anew = anew && now.coordinator.is_some();
+                let is_renewed = changed || (restarted.is_some() && now.coordinator == restarted);
+                prop_assert_eq!(now.epoch.get(), old.epoch.get() + i32::from(is_renewed));
+                let is_written = is_renewed && now.coordinator.is_some();
                 if old.producer_id.is_some() {
                     prop_assert_eq!(now.producer_id, old.producer_id);
-                    prop_assert_eq!(now.producer_epoch.get(), old.producer_epoch.get() + i16::from(written_anew));
+                    prop_assert_eq!(now.producer_epoch.get(), old.producer_epoch.get() + i16::from(is_written));
                 } else {
-                    prop_assert_eq!(now.producer_id.is_some(), written_anew);
+                    prop_assert_eq!(now.producer_id.is_some(), is_written);
                 }
             }
         }

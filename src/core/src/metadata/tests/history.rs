@@ -60,7 +60,7 @@ fn an_image_continues_what_is_in_its_past_and_nothing_else() {
     assert!(of(&copy.image).iter().all(|continuity| *continuity == Continues));
     assert_eq!(mixed.image.positions().last(), Some(mixed.image.position()));
 
-    // Controllers that were set up anew.
+    // Controllers that were set up again.
     let mut founded = Cluster::with_brokers(&[1]);
     founded.lead(4);
     founded.go_on(100);
