@@ -79,12 +79,12 @@ impl Suite<'_> {
     /// One producer sends as fast as it can, and commits every 100 ms. With `in_background`, it goes on
     /// sending during a commit.
     async fn throughput(&mut self, rounds: u32, in_background: bool) -> Result<(), CliError> {
-        let common = self.common(1024, false);
+        let mut transactional = start(&self.client, "throughput").await?;
+        let common = self.common(1024, self.has_cached_state().await?);
         let topic = self.ready_topic(&common).await?;
         let value = common.value()?;
         let record = ProducerRecord::new(&topic.name).value(&value);
         let producer = self.client.producer(config()).await.map_err(|error| refused(error, None))?;
-        let mut transactional = start(&self.client, "throughput").await?;
         let admin = self.client.admin();
         let meter = CpuMeter::start(&admin).await?;
         let (mut sides, (time, turns)) = (Sides::default(), turns(self.seconds, rounds, TURN_SECONDS));
