@@ -235,7 +235,7 @@ impl Controller {
                     is_ready.send_replace(true);
                 }
             });
-            supervisor.spawn_critical("goodbye", {
+            supervisor.spawn_critical("hand-over at shutdown", {
                 let (quorum, serving) = (quorum.clone(), serving.clone());
                 async move {
                     shutdown.triggered().await;

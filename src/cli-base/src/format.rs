@@ -122,7 +122,7 @@ impl Format {
     }
 }
 
-/// Replaces the escapes `\\n \\r \\t \\0 \\\\ \\xNN`. A backslash before anything else stays as it is.
+/// Replaces the escapes `\n \r \t \0 \\ \xNN`. A backslash before anything else stays as it is.
 pub fn unescape(text: &str) -> Result<Vec<u8>, std::convert::Infallible> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

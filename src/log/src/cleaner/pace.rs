@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_that_begin_anew_are_no_negative_time() {
+    fn counters_that_begin_again_are_no_negative_time() {
         assert_eq!(syncs(1, 5).since(syncs(3, 100)), Syncs::default());
         assert_eq!(syncs(5, 100).since(syncs(2, 100)), syncs(3, 100));
     }

@@ -146,7 +146,7 @@ fn what_is_forgotten_stays_so_when_the_power_goes_while_it_is_emptied() {
 }
 
 #[test]
-fn a_half_that_is_begun_anew_and_torn_is_not_taken_for_damaged() {
+fn a_half_that_is_begun_again_and_torn_is_not_taken_for_damaged() {
     for seed in 0..300 {
         let sim = SimStorage::new(seed);
         let journal = journal(&sim);

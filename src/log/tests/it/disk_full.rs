@@ -76,7 +76,7 @@ fn a_log_opens_on_a_full_disk() {
 /// One index file of a segment is stored and the other one is not. Both are deleted, and written completely
 /// later.
 #[test]
-fn half_a_stored_index_is_forgotten_and_written_anew() {
+fn half_a_stored_index_is_forgotten_and_written_again() {
     for op in [OpKind::Write, OpKind::SyncData] {
         for nth in 1..=6 {
             let sim = SimStorage::new(14);

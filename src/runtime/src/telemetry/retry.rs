@@ -50,7 +50,7 @@ impl Retry {
     }
 }
 
-/// The backoff between the attempts of one request. They have jitter, so that many processes do not retry at
+/// The pauses between the attempts of one request. They have jitter, so that many processes do not retry at
 /// the same time.
 #[derive(Debug)]
 pub(super) struct OtlpBackoff {

@@ -31,7 +31,7 @@ fn follow(mut group: Group, before: Option<KnownTopic>, now: KnownTopic) -> Vec<
 }
 
 #[test]
-fn a_topic_created_anew_is_read_from_its_beginning() {
+fn a_topic_created_again_is_read_from_its_beginning() {
     let (old, new) = (Some(known(1, 2)), known(2, 2));
     assert_eq!(follow(committed(Some(1), &[0, 1], true), old, new), [(0, 0), (1, 0)]);
     // The topic was deleted some time ago, or while the group was not watched.

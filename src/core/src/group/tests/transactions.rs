@@ -54,7 +54,7 @@ fn a_marker_ends_only_its_own_transaction_and_what_is_older() {
 }
 
 #[test]
-fn a_transaction_in_a_topic_created_anew_keeps_its_offsets() {
+fn a_transaction_in_a_topic_created_again_keeps_its_offsets() {
     let new = KnownTopic { id: TopicId([2; 16]), partitions: 3 };
     for (outcome, wanted) in
         [(Outcome::Commit, [(0, 5), (1, 0), (2, 6)]), (Outcome::Abort, [(0, 0), (1, 0), (2, 0)])]
