@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchIter, Limits, TimestampType, ValidBatch};
 use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
-use thalweg_log::Appended;
+use thalweg_log::{AppendError, Appended, SequenceError};
 use thalweg_proto::ApiError;
 
 /// The most records that one batch may have. It is the limit for plain records in one request, plus room for
@@ -114,6 +114,11 @@ pub fn append_batch(
     }
     let log = partition.log();
     let appended = log.append_as_leader(&batch, role.leader_epoch, now).map_err(|error| {
+        if let AppendError::Producer(SequenceError::DuplicateSequence { newest_offset, .. }) = &error
+            && let Err(error) = check_acknowledged(partition, role, *newest_offset, acks)
+        {
+            return error;
+        }
         // Only the leader appends, so this broker is the leader.
         errors::of_append_on(&error, role.leader, &log.data_dir())
     })?;
@@ -125,6 +130,31 @@ pub fn append_batch(
         partition.traffic().appended(header.record_count.unsigned_abs().into(), batch.header().size());
     }
     Ok(Write::new(partition, role, &appended))
+}
+
+/// Checks that the records up to `offset` have reached what `acks` ask for. Producers count
+/// `DUPLICATE_SEQUENCE` as a success, so they must not get it earlier.
+fn check_acknowledged(
+    partition: &Arc<Partition>,
+    role: &Role,
+    offset: Offset,
+    acks: Acks,
+) -> Result<(), ApiError> {
+    let earlier = Appended {
+        base_offset: offset,
+        last_offset: offset,
+        log_append_time: Timestamp::NONE,
+        log_start_offset: partition.log().log_start_offset(),
+        duplicate: true,
+    };
+    match Write::new(partition, role, &earlier).progress(acks) {
+        Progress::Done => Ok(()),
+        Progress::Failed(error) => Err(error),
+        Progress::Waiting => Err(ApiError::new(
+            ErrorCode::RequestTimedOut,
+            "the batch was appended before, but may not be stored on all in-sync replicas yet; send it again",
+        )),
+    }
 }
 
 /// Checks that enough replicas are in sync for a write with `acks=all`.

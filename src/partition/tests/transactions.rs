@@ -248,3 +248,16 @@ fn markers_need_as_many_replicas_as_records() {
     assert_eq!(refused.code, ErrorCode::NotEnoughReplicas);
     assert_eq!(leader.partition.log().log_end_offset(), Offset(1));
 }
+
+#[test]
+fn a_forgotten_batch_is_reported_as_a_duplicate_only_when_it_is_durable() {
+    let leader = Leader::new();
+    for sequence in 0..8 {
+        leader.write(0, sequence, Acks::All, true).unwrap();
+    }
+    let repeat = || leader.write(0, 1, Acks::All, false).unwrap_err().code;
+    assert_eq!(repeat(), ErrorCode::RequestTimedOut);
+    leader.manager.run_committers();
+    assert_eq!(repeat(), ErrorCode::DuplicateSequence);
+    assert_eq!(leader.partition.log().high_watermark(), Offset(8));
+}

@@ -58,6 +58,8 @@ pub enum SequenceError {
         first: Sequence,
         /// The batch's last sequence.
         last: Sequence,
+        /// The offset of the producer's newest record. The batch ends there or before.
+        newest_offset: Offset,
     },
     /// Another instance of the producer has a newer epoch.
     #[error("producer {producer_id}: epoch {found} is fenced, the current one is {current}")]
@@ -244,9 +246,9 @@ pub(super) fn check(
     if first == expected {
         return Ok(SequenceCheck::Accept);
     }
-    match newest {
-        Some(newest) if is_past(entry, newest, first, last) => {
-            Err(SequenceError::DuplicateSequence { producer_id, first, last })
+    match newest.zip(entry.batches.back().map(|batch| batch.last_offset)) {
+        Some((newest, newest_offset)) if is_past(entry, newest, first, last) => {
+            Err(SequenceError::DuplicateSequence { producer_id, first, last, newest_offset })
         }
         _ => Err(SequenceError::OutOfOrderSequence { producer_id, epoch, expected, found: first }),
     }
