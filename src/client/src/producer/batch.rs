@@ -182,6 +182,10 @@ impl Item for Batch {
     fn settled(&self) -> bool {
         self.settled
     }
+
+    fn only_commit_waits(&self) -> bool {
+        self.shared.state.only_commit_waits()
+    }
 }
 
 impl Drop for Batch {

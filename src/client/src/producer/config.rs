@@ -10,7 +10,7 @@ use thalweg_core::compression::Compression;
 
 /// The most in-flight batches of one partition with idempotence. Brokers remember this many batches of a
 /// producer.
-const MAX_IDEMPOTENT_IN_FLIGHT: usize = 5;
+pub(super) const MAX_IDEMPOTENT_IN_FLIGHT: usize = 5;
 /// The longest time that a broker waits for the replicas.
 const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -68,6 +68,9 @@ pub struct ProducerConfig {
     /// The most batches of one partition without an answer (`max.in.flight.requests.per.connection`). Default
     /// 5. With idempotence at most 5. Without idempotence, only 1 keeps the order of records when batches are
     /// retried.
+    ///
+    /// With 5, the commit of a transaction sends up to 32 batches at a time if their records have no callback
+    /// and their [`Delivery`](crate::Delivery) values are dropped.
     pub max_in_flight: usize,
     /// Whether the producer is idempotent: retries then neither duplicate nor reorder records
     /// (`enable.idempotence`). Default true.

@@ -5,6 +5,7 @@ use super::record::RecordMetadata;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
@@ -41,6 +42,7 @@ pub(crate) struct BatchState {
     /// Set once, when every record has an outcome. It has one part unless the batch was split.
     done: OnceLock<Vec<Part>>,
     waiting: Mutex<Waiting>,
+    only_commit_waits: AtomicBool,
 }
 
 #[derive(Default)]
@@ -71,7 +73,26 @@ pub struct Delivery {
 
 impl BatchState {
     pub(crate) fn new(topic: TopicName, partition: PartitionId) -> Arc<BatchState> {
-        Arc::new(BatchState { topic, partition, done: OnceLock::new(), waiting: Mutex::default() })
+        Arc::new(BatchState {
+            topic,
+            partition,
+            done: OnceLock::new(),
+            waiting: Mutex::default(),
+            only_commit_waits: AtomicBool::new(false),
+        })
+    }
+
+    /// Notes that a commit waits for the batch. The batch must get no more records.
+    pub(crate) fn note_commit(self: &Arc<Self>) {
+        // The batch and the tracker each have one reference. Each `Delivery` has another.
+        if Arc::strong_count(self) == 2 && self.lock().callbacks.is_empty() {
+            self.only_commit_waits.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a commit waits for the batch, but no [`Delivery`] and no callback.
+    pub(crate) fn only_commit_waits(&self) -> bool {
+        self.only_commit_waits.load(Ordering::Relaxed)
     }
 
     pub(crate) fn at(&self) -> TopicPartition {

@@ -59,6 +59,11 @@ impl Tracker {
         self.lock().open.values().cloned().collect()
     }
 
+    /// Notes that a commit waits for all batches. They must get no more records.
+    pub(crate) fn note_commit(&self) {
+        self.lock().open.values().for_each(BatchState::note_commit);
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.lock().open.is_empty()
     }

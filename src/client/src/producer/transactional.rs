@@ -68,6 +68,8 @@ impl Producer {
     /// Sends all buffered records at once. Later records get new batches.
     pub(crate) fn flush_transaction(&self) -> Flush {
         let shared = self.shared();
+        // Before the signal, because it gives room to partitions with a full window.
+        shared.tracker.note_commit();
         shared.topics.signal_waiting(QueueState::close_open);
         Flush { batches: shared.tracker.snapshot(), outcomes: shared.tracker.outcomes() }
     }

@@ -13,9 +13,13 @@
 //! each list the sequences rise. After a failure nothing is sent until every batch in flight has its answer.
 //! So failed batches are sent again in their old order, before newer ones.
 
+use super::config::MAX_IDEMPOTENT_IN_FLIGHT;
 use std::collections::VecDeque;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
+
+/// The most batches of one partition in flight while a commit waits for them.
+const MAX_IN_FLIGHT_AT_COMMIT: usize = 32;
 
 /// A producer's id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub(crate) trait Item {
     fn count(&self) -> i32;
     /// Whether the batch's caller has an outcome, so that the batch need not be sent again.
     fn settled(&self) -> bool;
+    /// Whether only the commit of the batch's transaction waits for it. No caller then gets its offset.
+    fn only_commit_waits(&self) -> bool;
 }
 
 /// A batch and its sequence. The sequence changes only with a new producer epoch.
@@ -98,7 +104,18 @@ impl<B: Item> Window<B> {
 
     /// Whether another batch may be sent.
     pub(crate) fn may_send(&self, max_in_flight: usize) -> bool {
-        !self.halted && !self.needs_epoch && self.in_flight.len() < max_in_flight
+        let has_room = self.in_flight.len() < max_in_flight
+            || (max_in_flight == MAX_IDEMPOTENT_IN_FLIGHT && self.has_room_for_commit());
+        !self.halted && !self.needs_epoch && has_room
+    }
+
+    /// Whether a commit may send more batches than the leader remembers, so that they share one sync.
+    ///
+    /// The leader still recognises a forgotten batch as a duplicate, but no longer knows its offset.
+    fn has_room_for_commit(&self) -> bool {
+        let forgotten_next = self.in_flight.iter().nth_back(MAX_IDEMPOTENT_IN_FLIGHT - 1);
+        self.in_flight.len() < MAX_IN_FLIGHT_AT_COMMIT
+            && forgotten_next.is_some_and(|entry| entry.batch.only_commit_waits())
     }
 
     /// Whether no batch is in flight.

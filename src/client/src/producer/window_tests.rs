@@ -9,11 +9,12 @@ struct Fake {
     first: i32,
     count: i32,
     settled: Rc<Cell<bool>>,
+    only_commit_waits: bool,
 }
 
 impl Fake {
     fn new(first: i32, count: i32) -> Fake {
-        Fake { first, count, settled: Rc::new(Cell::new(false)) }
+        Fake { first, count, settled: Rc::new(Cell::new(false)), only_commit_waits: false }
     }
 }
 
@@ -24,6 +25,10 @@ impl Item for Fake {
 
     fn settled(&self) -> bool {
         self.settled.get()
+    }
+
+    fn only_commit_waits(&self) -> bool {
+        self.only_commit_waits
     }
 }
 
@@ -61,6 +66,21 @@ fn failed_batches_are_retried_in_order_before_new_ones() {
         assert!(matches!(window.answer(Answer::Written), Verdict::Settled(_)));
     }
     assert_eq!(sequence(window.send_new(Fake::new(6, 1), identity(0))), 6);
+}
+
+#[test]
+fn a_commit_sends_more_batches_until_the_leader_would_forget_a_wanted_offset() {
+    let sent = |max_in_flight, wanted| {
+        let (mut window, mut sent) = (Window::new(transaction(0)), 0);
+        while window.may_send(max_in_flight) {
+            let batch = Fake { only_commit_waits: Some(sent) != wanted, ..Fake::new(sent, 1) };
+            window.send_new(batch, transaction(0));
+            sent += 1;
+        }
+        sent
+    };
+    assert_eq!([sent(5, None), sent(5, Some(0)), sent(5, Some(7))], [32, 5, 12]);
+    assert_eq!([sent(1, None), sent(4, None)], [1, 4], "a lower setting holds");
 }
 
 #[test]

@@ -52,6 +52,9 @@ impl Log {
             {
                 return Ok(Appended { base: *base, last: base + i64::from(count) - 1, duplicate: true });
             }
+            if header.attributes.is_transactional() && sequence + count <= producer.next_sequence {
+                return Err(ErrorCode::DuplicateSequence);
+            }
             if sequence != producer.next_sequence {
                 return Err(ErrorCode::OutOfOrderSequence);
             }

@@ -612,3 +612,36 @@ proptest! {
         runtime.block_on(all_or_nothing(ways, faults, calls));
     }
 }
+
+/// Commits 20 batches of one record, with these faults after the first batch. Returns the number of produce
+/// requests, and the offsets if they are wanted.
+async fn commit_many(faults: impl Iterator<Item = Fault>, wants_offsets: bool) -> (usize, Vec<i64>) {
+    let cluster = Cluster::start(1).await;
+    let mut producer = start(&cluster).await;
+    cluster.faults([Fault::Wait(300)].into_iter().chain(faults));
+    let values: Vec<String> = (0..20).map(|number| format!("{number:200}")).collect();
+    let (mut transaction, mut deliveries) = (producer.begin().await.unwrap(), Vec::new());
+    for value in &values {
+        let delivery = transaction.send(record(value)).await.unwrap();
+        deliveries.extend(wants_offsets.then_some(delivery));
+    }
+    transaction.commit().await.unwrap();
+    assert_eq!(committed(&cluster), values);
+    let offsets = deliveries.iter().map(|delivery| delivery.try_outcome().unwrap().unwrap().offset.get());
+    (cluster.lock().requests, offsets.collect())
+}
+
+#[tokio::test]
+async fn a_commit_sends_all_batches_at_once_if_nobody_wants_their_offsets() {
+    // All batches in flight behind a refused one are sent again.
+    let refusal = || std::iter::once(Fault::Refuse(ErrorCode::NotEnoughReplicas));
+    assert_eq!(commit_many(refusal(), false).await.0, 20 + 19);
+    assert!(commit_many(refusal(), true).await.0 <= 20 + 5);
+}
+
+#[tokio::test]
+async fn repeated_batches_of_a_commit_count_once_and_keep_wanted_offsets() {
+    let timeouts = || (0..19).map(|_| Fault::WriteAndRefuse(ErrorCode::RequestTimedOut));
+    commit_many(timeouts(), false).await;
+    assert_eq!(commit_many(timeouts(), true).await.1, Vec::from_iter(0..20));
+}

@@ -23,6 +23,10 @@ const LIMIT: Duration = Duration::from_secs(12);
 const COMMITS: usize = 2;
 /// Percentage of transactions that are committed while the next one is filled.
 const IN_BACKGROUND: u64 = 30;
+/// Size of a batch. A record of this size gets its own batch.
+const BATCH_BYTES: usize = 512;
+/// Percentage of transactions that end with more batches in flight than a leader remembers.
+const MANY_BATCHES: u64 = 15;
 
 /// Returns a new producer and its number in the recorded events.
 pub async fn open(
@@ -33,6 +37,7 @@ pub async fn open(
 ) -> Result<(TransactionalProducer, Process), TransactionError> {
     let producer = ProducerConfig {
         linger: Duration::ZERO,
+        batch_size: BATCH_BYTES,
         request_timeout: Duration::from_secs(8),
         delivery_timeout: LIMIT,
         max_block: LIMIT,
@@ -67,12 +72,26 @@ impl<'a> Recorded<'a> {
 
     /// Sends a record.
     pub async fn send(&mut self, partition: Partition, value: Value) -> Result<(), TransactionError> {
+        self.send_sized(partition, value, 40, true).await
+    }
+
+    /// Sends a record of `size` bytes. Without `wants_offset`, only the commit tells whether it was written.
+    async fn send_sized(
+        &mut self,
+        partition: Partition,
+        value: Value,
+        size: usize,
+        wants_offset: bool,
+    ) -> Result<(), TransactionError> {
         let place = all_partitions().find(|(number, ..)| *number == partition);
         let (_, topic, index) = place.expect("the partition exists");
         let run_state = Rc::clone(self.run_state);
         let write = run_state.transactions.borrow_mut().send(self.id, run_state.now(), partition, value);
-        let bytes = encode(value, 40);
+        let bytes = encode(value, size);
         let delivery = self.transaction.send(Record::new(topic).partition(index).value(&bytes)).await?;
+        if !wants_offset {
+            return Ok(());
+        }
         self.deliveries.spawn_local(async move {
             // After an error, the record may or may not have been written.
             if let Ok(written) = delivery.await {
@@ -193,6 +212,12 @@ async fn write_one(
             transaction.send(*dice.pick(partitions), run_state.value()).await?;
             if dice.chance(2) {
                 sleep(dice.time(write::HANG.0, write::HANG.1)).await;
+            }
+        }
+        if dice.chance(MANY_BATCHES) {
+            let partition = *dice.pick(partitions);
+            for _ in 0..dice.between(7, 16) {
+                transaction.send_sized(partition, run_state.value(), BATCH_BYTES, false).await?;
             }
         }
         if !dice.chance(IN_BACKGROUND) {
