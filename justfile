@@ -30,7 +30,7 @@ logs +FILES:
     cargo build --release
     THALWEG_TEST_LOGS="{{FILES}}" THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --release -- real_logs
 
-# Run the micro-benchmarks, then all benchmarks of docs/PERFORMANCE.md against a new broker
+# Run the micro-benchmarks, then all benchmarks of docs/reference/performance.md against a new broker
 bench:
     cargo bench -p thalweg-core -p thalweg-log -- --quick
     cargo build --release

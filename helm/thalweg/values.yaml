@@ -52,7 +52,7 @@ log:
   # -- Log level, or a filter such as "info,thalweg_log=debug".
   level: info
 
-# -- TLS encrypts all connections of clients and servers (docs/secure.md). The servers' metrics port accepts
+# -- TLS encrypts all connections of clients and servers (docs/guides/secure.md). The servers' metrics port accepts
 # connections with and without TLS, because probes cannot use it.
 tls:
   # -- off, permissive (connections with and without TLS), required or auto. auto: a new installation requires TLS,
@@ -74,7 +74,7 @@ tls:
   # -- Additional host names and IP addresses of the brokers, for example those of a load balancer.
   extraNames: []
 
-# -- Access control: who may do what (docs/access-control.md).
+# -- Access control: who may do what (docs/guides/access-control.md).
 accessControl:
   # -- off, permissive (only log what would be refused), required or auto. auto: a new installation requires a
   # credential and rights from each client, and an existing release stays as it is.
@@ -393,7 +393,7 @@ coordinator:
   extraPodSpec: {}
 
 # -- The operator manages topics as Kubernetes resources, and adds and removes brokers safely
-# (docs/operator.md). It can also manage the clusters of other releases.
+# (docs/guides/kubernetes-operator.md). It can also manage the clusters of other releases.
 operator:
   # -- Whether to run the operator.
   enabled: false

@@ -1,4 +1,4 @@
-//! `/metrics` of every service of a real cluster must be well-formed and match `docs/METRICS.md`.
+//! `/metrics` of every service of a real cluster must be well-formed and match `docs/reference/metrics.md`.
 
 mod exposition;
 
@@ -65,7 +65,9 @@ fn metrics_match_the_docs() {
     });
     let listed = listed();
     for (name, families) in &told {
-        let Some((kind, labels)) = listed.get(name) else { panic!("{name} is not in docs/METRICS.md") };
+        let Some((kind, labels)) = listed.get(name) else {
+            panic!("{name} is not in docs/reference/metrics.md")
+        };
         for family in families {
             assert_eq!(&family.kind, kind, "{name}");
             for (suffix, found, _) in &family.series {
@@ -140,9 +142,9 @@ fn get(address: &str) -> String {
     body.to_owned()
 }
 
-/// Parses the tables of `docs/METRICS.md`.
+/// Parses the tables of `docs/reference/metrics.md`.
 fn listed() -> BTreeMap<String, Listed> {
-    let page = include_str!("../../docs/METRICS.md");
+    let page = include_str!("../../docs/reference/metrics.md");
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
     let listed: BTreeMap<String, Listed> = rows
         .map(|row| {

@@ -70,14 +70,14 @@ impl BrokerConfig {
             return Vec::new();
         }
         let unencrypted = match &self.tls {
-            None => Some("connections are not encrypted; turn on TLS (docs/secure.md)"),
+            None => Some("connections are not encrypted; turn on TLS (docs/guides/secure.md)"),
             Some(tls) => (!tls.is_required()).then_some(
-                "TLS is permissive, so the ports between servers accept everyone; require TLS (docs/secure.md)",
+                "TLS is permissive, so the ports between servers accept everyone; require TLS (docs/guides/secure.md)",
             ),
         };
         let open = (self.access.mode != AccessMode::Required).then_some(
             "everyone who reaches the broker may read, change and delete everything; turn on access control \
-             (docs/access-control.md)",
+             (docs/guides/access-control.md)",
         );
         unencrypted.into_iter().chain(open).collect()
     }

@@ -1,4 +1,4 @@
-//! Generates the reference pages `docs/METRICS.md` and `docs/CONFIGURATION.md` from the code.
+//! Generates the reference pages `docs/reference/metrics.md` and `docs/reference/configuration.md` from the code.
 //!
 //! The tests below fail if a page is out of date. `THALWEG_WRITE_DOCS=1 cargo test -p thalweg reference`
 //! writes the pages.
@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn metrics_page_is_up_to_date() {
-        check("METRICS.md", &metrics());
+        check("reference/metrics.md", &metrics());
     }
 
     #[test]
     fn configuration_page_is_up_to_date() {
-        check("CONFIGURATION.md", &configuration());
+        check("reference/configuration.md", &configuration());
     }
 
     #[test]

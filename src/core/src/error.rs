@@ -1,5 +1,5 @@
 //! The error codes that callers can receive. Clients get them by name, so the meaning of a code never
-//! changes. A new code needs an architecture decision record (`docs/adr/`).
+//! changes. A new code needs an architecture decision record (`docs/internals/adr/`).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

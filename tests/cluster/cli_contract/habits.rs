@@ -1,4 +1,4 @@
-//! What users of `rpk`, `kcat` and `nats` type by habit. docs/from-other-tools.md lists the equivalents.
+//! What users of `rpk`, `kcat` and `nats` type by habit. docs/getting-started/from-other-tools.md lists the equivalents.
 
 use crate::harness::Dev;
 use serde_json::Value;

@@ -65,7 +65,7 @@ pub enum BenchCommand {
     Scale(ScaleBench),
     /// Measure this machine without a broker: memory copy, page cache, loopback TCP and fdatasync
     Limits(LimitsBench),
-    /// Run all measurements of docs/PERFORMANCE.md, and compare them with the limits of this machine
+    /// Run all measurements of docs/reference/performance.md, and compare them with the limits of this machine
     #[command(after_help = "Examples:
   thalweg bench suite                                          one replica
   thalweg bench suite --replication-factor 3 --partitions 3    acks=all from three brokers")]

@@ -1,4 +1,4 @@
-//! `bench suite`: runs all measurements of `docs/PERFORMANCE.md`, and compares them with the limits of the
+//! `bench suite`: runs all measurements of `docs/reference/performance.md`, and compares them with the limits of the
 //! machine.
 
 mod replicated;

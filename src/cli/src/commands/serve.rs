@@ -194,7 +194,7 @@ fn warn_without_tls(listen: SocketAddr, has_tls: bool) {
     if !has_tls && !listen.ip().is_loopback() {
         tracing::warn!(
             %listen,
-            "connections are not encrypted, and everyone who reaches this port may use it; turn on TLS (docs/secure.md)"
+            "connections are not encrypted, and everyone who reaches this port may use it; turn on TLS (docs/guides/secure.md)"
         );
     }
 }
