@@ -1,8 +1,9 @@
-//! Generates the Rust code of the protos in `proto/src/generated`. It needs no protoc.
+//! Generates the Rust code of the protos in `proto/src/generated`, and the API reference. It needs no protoc.
 //!
 //! Run `cargo run -p thalweg-proto-generator` after each change of a proto, and commit the result. A build
 //! script would make every first build compile this generator too (ADR 24).
 
+mod reference;
 mod tables;
 mod unary;
 
@@ -46,7 +47,8 @@ const WITH_SECRETS: &[&str] = &[
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    generate(Path::new(GENERATED))
+    generate(Path::new(GENERATED))?;
+    reference::write()
 }
 
 /// Writes all generated files to the folder `out`.
