@@ -6,58 +6,16 @@
 //! Before a message is decoded, its repeated fields are counted; see [`scan`].
 
 use crate::scan;
-use bytes::{Buf, Bytes};
-use std::any::Any;
+use bytes::Buf;
 use std::marker::PhantomData;
 use tonic::Status;
-use tonic::codec::{BufferSettings, DecodeBuf, EncodeBuf};
+use tonic::codec::{BufferSettings, Codec as TonicCodec, DecodeBuf, Decoder as TonicDecoder};
+use tonic_prost::{ProstDecoder, ProstEncoder};
 
 /// The initial size of an encode buffer, in bytes. Small, because every stream has one.
 const BUFFER_SIZE: usize = 8 * 1024;
 /// The number of encoded bytes that are collected before they are passed to HTTP/2: the size of a frame.
 const YIELD_THRESHOLD: usize = 256 * 1024;
-
-/// The request or the answer of a method.
-///
-/// prost's own functions are generic, so the compiler would translate them in each crate that calls them.
-/// These are translated once, in this crate.
-pub trait CallMessage: Send + Sync + 'static {
-    /// Decodes a message. Its fields of type `bytes` share the memory of `bytes`.
-    ///
-    /// Errors: `INVALID_REQUEST` if a field has too many elements, and the status `INTERNAL` if the bytes are
-    /// malformed.
-    fn read(bytes: Bytes) -> Result<Self, Status>
-    where
-        Self: Sized;
-
-    /// Appends the encoded message to `buffer`.
-    fn write(&self, buffer: &mut EncodeBuf<'_>);
-}
-
-/// Implements [`CallMessage`] for these types.
-macro_rules! call_messages {
-    ($($Message:ty,)*) => {$(
-        impl CallMessage for $Message {
-            #[inline(never)]
-            fn read(bytes: Bytes) -> Result<Self, Status> {
-                scan::check::<Self>(&bytes)?;
-                prost::Message::decode(bytes).map_err(malformed)
-            }
-
-            #[inline(never)]
-            fn write(&self, buffer: &mut EncodeBuf<'_>) {
-                prost::Message::encode_raw(self, buffer);
-            }
-        }
-    )*};
-}
-
-include!("generated/call_messages.rs");
-
-#[cold]
-fn malformed(error: prost::DecodeError) -> Status {
-    Status::internal(error.to_string())
-}
 
 /// Encodes messages of type `T` and decodes messages of type `U`.
 #[derive(Debug, Clone)]
@@ -69,83 +27,51 @@ impl<T, U> Default for Codec<T, U> {
     }
 }
 
-impl<T: CallMessage, U: CallMessage> tonic::codec::Codec for Codec<T, U> {
+fn settings() -> BufferSettings {
+    BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD)
+}
+
+impl<T, U> TonicCodec for Codec<T, U>
+where
+    T: prost::Message + Send + 'static,
+    U: prost::Message + Default + Send + 'static,
+{
     type Encode = T;
     type Decode = U;
-    type Encoder = Encoder<T>;
+    type Encoder = ProstEncoder<T>;
     type Decoder = Decoder<U>;
 
-    fn encoder(&mut self) -> Encoder<T> {
-        Encoder(T::write)
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(settings())
     }
 
-    fn decoder(&mut self) -> Decoder<U> {
-        Decoder(U::read)
-    }
-}
-
-/// A message of any type that is sent.
-pub(crate) type Outgoing = Box<dyn CallMessage>;
-/// A message of any type that was received.
-pub(crate) type Incoming = Box<dyn Any + Send + Sync>;
-
-/// Encodes messages of any type, and decodes those of one type that is chosen at run time.
-pub(crate) struct AnyCodec(fn(Bytes) -> Result<Incoming, Status>);
-
-impl AnyCodec {
-    /// A codec that decodes messages of type `U`.
-    pub(crate) fn decoding<U: CallMessage>() -> AnyCodec {
-        AnyCodec(|bytes| Ok(Box::new(U::read(bytes)?)))
+    fn decoder(&mut self) -> Self::Decoder {
+        Decoder(ProstDecoder::new(settings()))
     }
 }
 
-impl tonic::codec::Codec for AnyCodec {
-    type Encode = Outgoing;
-    type Decode = Incoming;
-    type Encoder = Encoder<Outgoing>;
-    type Decoder = Decoder<Incoming>;
-
-    fn encoder(&mut self) -> Encoder<Outgoing> {
-        Encoder(|message, buffer| message.write(buffer))
-    }
-
-    fn decoder(&mut self) -> Decoder<Incoming> {
-        Decoder(self.0)
-    }
-}
-
-/// Encodes messages of type `T`.
+/// Decodes messages of type `U`, after a check of the number of repeated elements.
 #[derive(Debug)]
-pub struct Encoder<T>(fn(&T, &mut EncodeBuf<'_>));
+pub struct Decoder<U>(ProstDecoder<U>);
 
-impl<T> tonic::codec::Encoder for Encoder<T> {
-    type Item = T;
-    type Error = Status;
-
-    fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        (self.0)(&message, buffer);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD)
-    }
-}
-
-/// Decodes messages of type `U`.
-#[derive(Debug)]
-pub struct Decoder<U>(fn(Bytes) -> Result<U, Status>);
-
-impl<U> tonic::codec::Decoder for Decoder<U> {
+impl<U> TonicDecoder for Decoder<U>
+where
+    U: prost::Message + Default + 'static,
+{
     type Item = U;
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        // The transport collects a message in one buffer, so this copies nothing.
-        (self.0)(buffer.copy_to_bytes(buffer.remaining())).map(Some)
+    fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
+        // The transport collects a message in one buffer before it is decoded.
+        debug_assert_eq!(bytes.chunk().len(), bytes.remaining());
+        scan::check::<U>(bytes.chunk())?;
+        self.0.decode(bytes)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_SIZE, YIELD_THRESHOLD)
+        self.0.buffer_settings()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,7 +2,6 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
-mod call;
 pub mod codec;
 pub mod convert;
 pub mod error;
@@ -11,7 +10,6 @@ mod reply;
 pub mod scan;
 mod secrets;
 
-pub use call::Answering;
 pub use error::{ApiError, Detail};
 
 /// The gRPC header with the epoch of the coordinator's lease, in decimal. A coordinator sends it when it

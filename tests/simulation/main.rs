@@ -13,6 +13,9 @@
 //! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
 //! second.
 
+// `determinism.rs` replaces functions of the C library with Linux system calls.
+#![cfg(target_os = "linux")]
+
 mod checker;
 mod child;
 mod cluster;
@@ -38,11 +41,12 @@ use thalweg_core::planted::Bug;
 use tracing::level_filters::LevelFilter;
 
 // The allocator of the released program. With that of the C library, a run takes longer.
-use thalweg_allocator as _;
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Seeds of the fixed set, which has at least two simulated hours and 600 faults.
 const SET: std::ops::RangeInclusive<u64> = 1..=24;
-/// Maximum number of seeds until a planted bug must be found.
+/// A planted bug must be found by one of the seeds from 1 to this one.
 const BUG_SEEDS: u64 = 24;
 /// Simulated time with faults for each of these seeds.
 const BUG_SECONDS: Duration = Duration::from_secs(150);
@@ -81,17 +85,47 @@ fn one_run() {
     assert_eq!(outcome.anomalies, [""; 0], "seed {}", plan.seed);
 }
 
-/// Returns the plan of a seed. Its kinds of faults are those of `THALWEG_SIM_FAULTS`, or those that the
-/// product survives.
+/// Returns the plan of a seed. Its kinds of faults are those of `THALWEG_SIM_FAULTS`, or all.
 fn plan_of_set(seed: u64) -> Plan {
     let named = env::var("THALWEG_SIM_FAULTS").ok();
     let named = named.map(|names| FaultKind::list(&names).expect("names from kinds.rs, or none"));
-    let plan = Plan::of_set(seed, named.unwrap_or_else(FaultKind::survived));
+    let plan = Plan::of_set(seed, named.unwrap_or_else(|| FaultKind::ALL.to_vec()));
     Plan { transactions: plan.transactions || env::var_os("THALWEG_SIM_TRANSACTIONS").is_some(), ..plan }
+}
+
+/// Runs these seeds with a shorter phase of faults than usual. None may show an anomaly.
+fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
+    let mut plans = seeds.into_iter().map(|seed| Plan { faults_for, ..plan_of_set(seed) });
+    let mut broken = Vec::new();
+    child::run_all(
+        || plans.next(),
+        |plan, outcome| {
+            describe(&plan, &outcome);
+            if !outcome.anomalies.is_empty() || outcome.faults == 0 || outcome.acknowledged == 0 {
+                broken.push(plan.seed);
+            }
+        },
+    );
+    let seconds = faults_for.as_secs();
+    assert_eq!(broken, [0; 0], "repeat these seeds with `THALWEG_SIM_SECONDS={seconds} just replay SEED`");
+}
+
+/// Seed 2 has groups and transactions, and seed 5 has power cuts.
+#[test]
+fn a_few_seeds_show_no_anomaly() {
+    run_briefly([2, 5], Duration::from_secs(20));
+}
+
+/// Six consecutive seeds have all profiles.
+#[test]
+#[ignore = "slow"]
+fn a_seed_of_each_profile_shows_no_anomaly() {
+    run_briefly(6..=11, Duration::from_secs(60));
 }
 
 /// The same seed must give the same run, including every network segment and log line.
 #[test]
+#[ignore = "long: needs a release build"]
 fn a_seed_can_be_replayed() {
     let plan = |seed| Plan { faults_for: Duration::from_secs(40), trace_network: true, ..Plan::new(seed) };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
@@ -100,23 +134,27 @@ fn a_seed_can_be_replayed() {
     assert_ne!(once.digest, other.digest);
 }
 
-/// The checker must find each planted bug within a few seeds. Without the bug, the same faults must show no
-/// anomaly.
+/// The checker must find each planted bug. The stored seed of a bug is tried first. A change of the product
+/// can change every run, so the other seeds follow if that one fails.
 #[test]
+#[ignore = "long: needs a release build with the feature planted-bugs"]
 fn every_planted_bug_is_found() {
-    // If the product does not survive the faults without the bug, the test proves nothing.
-    let is_shown = |bug: &Bug| planted::shown_by(*bug).1.iter().all(|kind| kind.is_survived());
+    if cfg!(not(feature = "planted-bugs")) {
+        panic!("this test needs `--features planted-bugs`");
+    }
     // Each bug with its next seed, unless a run of the bug is under way.
-    let waiting = RefCell::new(Bug::ALL.into_iter().filter(is_shown).map(|bug| (bug, 1)).collect::<Vec<_>>());
+    let waiting = RefCell::new(Bug::ALL.map(|bug| (bug, planted::seed_of(bug))).to_vec());
     let unseen = RefCell::new(Vec::new());
     child::run_all(
         || waiting.borrow_mut().pop().map(|(bug, seed)| plan_of_bug(bug, seed)),
         |plan, outcome| {
             let name = plan.planted.expect("each run has a bug");
             let bug = Bug::named(&name).expect("the bug exists");
+            let (stored, next) = (planted::seed_of(bug), plan.seed % BUG_SEEDS + 1);
             match outcome.anomalies.iter().find(|anomaly| is_loss(anomaly)) {
-                Some(anomaly) => println!("{name} at seed {}: {anomaly}", plan.seed),
-                None if plan.seed < BUG_SEEDS => waiting.borrow_mut().push((bug, plan.seed + 1)),
+                Some(anomaly) if plan.seed == stored => println!("{name}: {anomaly}"),
+                Some(anomaly) => println!("{name}: store the seed {} in planted.rs: {anomaly}", plan.seed),
+                None if next != stored => waiting.borrow_mut().push((bug, next)),
                 None => unseen.borrow_mut().push(name),
             }
         },
@@ -168,6 +206,7 @@ fn is_loss(anomaly: &str) -> bool {
 
 /// Runs many seeds, which must show no anomaly: for `THALWEG_SIM_MINUTES` of real time, or the fixed set.
 #[test]
+#[ignore = "long: needs a release build"]
 fn no_seed_shows_an_anomaly() {
     let minutes = env::var("THALWEG_SIM_MINUTES").ok().map(|text| text.parse().expect("a number of minutes"));
     let first = env::var("THALWEG_SIM_FIRST_SEED").map_or(*SET.start(), |text| text.parse().expect("a seed"));

@@ -76,7 +76,7 @@ impl Plan {
             controllers: 3,
             brokers: 3,
             profile: Profile::Mixed,
-            kinds: FaultKind::survived(),
+            kinds: FaultKind::ALL.to_vec(),
             groups: true,
             transactions: true,
             planted: None,

@@ -2,12 +2,15 @@
 
 use crate::kinds::FaultKind;
 use crate::plan::Profile;
-use thalweg_core::planted::{Bug, plant as plant_bug};
+use thalweg_core::planted::Bug;
 
 /// Activates the bug with this name in this process.
 pub fn plant(name: Option<&str>) {
     let bug = name.map(|name| Bug::named(name).unwrap_or_else(|| panic!("no bug is called {name}")));
-    plant_bug(bug);
+    #[cfg(feature = "planted-bugs")]
+    thalweg_core::planted::plant(bug);
+    #[cfg(not(feature = "planted-bugs"))]
+    assert_eq!(bug, None, "bugs can be planted only with `--features planted-bugs`");
 }
 
 /// Returns the faults that reveal a bug.
@@ -34,6 +37,33 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         | Bug::WriteAfterEnd
         | Bug::OffsetsBeforeCommit
         | Bug::ReadsOpenTransactions => (Profile::Mixed, &[]),
+    }
+}
+
+/// Returns the seed that has found a bug.
+pub fn seed_of(bug: Bug) -> u64 {
+    match bug {
+        Bug::HighWatermarkAhead => 1,
+        Bug::TruncateToHighWatermark => 1,
+        Bug::AckBeforeSync => 1,
+        Bug::IsrWithoutEpochs => 1,
+        Bug::NoDeduplication => 1,
+        Bug::CommitBeforeDurable => 1,
+        Bug::CommitOfAnybody => 1,
+        Bug::MoveBeforeGivenBack => 1,
+        Bug::UnfencedOwner => 1,
+        Bug::TopicKnownByName => 1,
+        Bug::InSyncWithoutEnd => 1,
+        Bug::ReadsSkipGaps => 1,
+        Bug::DamageIsServed => 1,
+        Bug::RetentionTrustsClocks => 1,
+        Bug::MarkerBeforeDecision => 1,
+        Bug::WriteWithoutJoining => 1,
+        Bug::WriteAfterEnd => 1,
+        Bug::OffsetsBeforeCommit => 1,
+        Bug::ReadsOpenTransactions => 1,
+        Bug::RepeatedCommitEndsNext => 1,
+        Bug::TokenIsEnough => 1,
     }
 }
 

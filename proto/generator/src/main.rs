@@ -1,11 +1,10 @@
 //! Generates the Rust code of the protos in `proto/src/generated`, and the API reference. It needs no protoc.
 //!
-//! Run `cargo run -p thalweg-proto-generator` after each change of a proto, and commit the result. A build
-//! script would make every first build compile this generator too (ADR 24).
+//! Run `cargo run -p thalweg-proto-generator` after each change of a proto, and commit the result. So a build
+//! needs no generator.
 
 mod reference;
 mod tables;
-mod unary;
 
 use std::error::Error;
 use std::fs;
@@ -58,7 +57,6 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
     // The descriptors for gRPC reflection. They include the comments of the protos.
     fs::write(out.join("thalweg_descriptor.bin"), compiler.encode_file_descriptor_set())?;
     fs::write(out.join("repeated_fields.rs"), tables::repeated_fields(&compiler.file_descriptor_set()))?;
-    fs::write(out.join("call_messages.rs"), tables::call_messages(&compiler.file_descriptor_set()))?;
     tonic_prost_build::configure()
         .out_dir(out)
         // Keeps payloads as the received `Bytes`, without a copy.
@@ -71,10 +69,6 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;
-    for name in ["thalweg.v1.rs", "thalweg.internal.v1.rs"] {
-        let source = unary::shorten(&fs::read_to_string(out.join(name))?);
-        fs::write(out.join(name), source.ok_or("tonic generates other code now: adapt unary.rs")?)?;
-    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Generates the lists that `codec.rs` and `scan.rs` of the crate `thalweg-proto` include.
+//! Generates the list that `scan.rs` of the crate `thalweg-proto` includes.
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FileDescriptorSet};
@@ -6,15 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The beginning of the full names of the public API's messages.
 const PUBLIC: &str = ".thalweg.v1.";
-
-/// The source that implements `CallMessage` in `codec.rs` for the requests and answers of all methods.
-pub fn call_messages(protos: &FileDescriptorSet) -> String {
-    let methods = protos.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
-    let names: BTreeSet<&str> =
-        methods.flat_map(|method| [method.input_type(), method.output_type()]).collect();
-    let path = |name: &str| name.replacen(".thalweg", "crate", 1).replace('.', "::") + ",\n";
-    format!("call_messages! {{\n{}}}\n", names.into_iter().map(path).collect::<String>())
-}
 
 /// The source of `fields_of` in `scan.rs`: the paths to the repeated fields of each request of the public
 /// API.

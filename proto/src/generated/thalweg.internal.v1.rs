@@ -830,11 +830,27 @@ pub mod controller_service_client {
             tonic::Response<super::RegisterBrokerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RegisterBrokerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/RegisterBroker", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/RegisterBroker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "RegisterBroker",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Carries the heartbeats of a broker to the leading controller. If the broker's process ends, the stream
         /// breaks, which is faster than any timeout.
@@ -879,11 +895,27 @@ pub mod controller_service_client {
             tonic::Response<super::AlterPartitionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AlterPartitionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/AlterPartitions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/AlterPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "AlterPartitions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Moves the leadership of partitions that their leader cannot serve to other replicas, if possible.
         /// Errors: STALE_BROKER_EPOCH, INCOMPATIBLE_FEATURE_LEVEL.
@@ -894,11 +926,27 @@ pub mod controller_service_client {
             tonic::Response<super::HandOverPartitionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::HandOverPartitionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/HandOverPartitions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/HandOverPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "HandOverPartitions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// A single heartbeat: keeps a registration alive, or requests a shutdown. Any controller forwards it to the
         /// leader.
@@ -909,11 +957,27 @@ pub mod controller_service_client {
             tonic::Response<super::BrokerHeartbeatResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::BrokerHeartbeatResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/BrokerHeartbeat", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/BrokerHeartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "BrokerHeartbeat",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Reserves a block of producer ids for a broker.
         pub async fn allocate_producer_ids(
@@ -923,11 +987,27 @@ pub mod controller_service_client {
             tonic::Response<super::AllocateProducerIdsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AllocateProducerIdsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/AllocateProducerIds", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/AllocateProducerIds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "AllocateProducerIds",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Creates the internal topic __transaction_state. Answers when the topic exists, also if it existed before.
         /// Errors: COORDINATOR_NOT_AVAILABLE (no coordinator or too few brokers run), INCOMPATIBLE_FEATURE_LEVEL,
@@ -939,11 +1019,27 @@ pub mod controller_service_client {
             tonic::Response<super::CreateTransactionsTopicResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CreateTransactionsTopicResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "CreateTransactionsTopic",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
         /// one.
@@ -955,11 +1051,27 @@ pub mod controller_service_client {
             tonic::Response<super::RegisterCoordinatorResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RegisterCoordinatorResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/RegisterCoordinator", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/RegisterCoordinator",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "RegisterCoordinator",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Carries the heartbeats of a coordinator to the leading controller, as BrokerSession does for brokers.
         /// Errors: CONTROLLER_NOT_AVAILABLE, STALE_COORDINATOR_EPOCH.
@@ -1004,11 +1116,27 @@ pub mod controller_service_client {
             tonic::Response<super::RenewShardLeaseResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RenewShardLeaseResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/RenewShardLease", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/RenewShardLease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "RenewShardLease",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Reports data on a broker that the metadata does not describe: replicas of partitions without an ISR, and
         /// data that was set aside. Repeated every second while there is such data.
@@ -1020,11 +1148,27 @@ pub mod controller_service_client {
             tonic::Response<super::ReportDataResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ReportDataResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/ReportData", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/ReportData",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "ReportData",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Changes access rules, roles and tokens: all of them, or none.
         /// Errors: INVALID_REQUEST, INCOMPATIBLE_FEATURE_LEVEL.
@@ -1035,11 +1179,27 @@ pub mod controller_service_client {
             tonic::Response<super::ChangeAccessResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ChangeAccessResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/ChangeAccess", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/ChangeAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "ChangeAccess",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Sends the metadata as a snapshot, then every change. Ends with UNAVAILABLE if this controller cannot
         /// serve the metadata.
@@ -1080,11 +1240,27 @@ pub mod controller_service_client {
             tonic::Response<super::DescribeQuorumResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeQuorumResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ControllerService/DescribeQuorum", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/DescribeQuorum",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "DescribeQuorum",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -1329,7 +1505,50 @@ pub mod controller_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.internal.v1.ControllerService/RegisterBroker" => {
-                    crate::call::serve!(self.register_broker(req as super::RegisterBrokerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RegisterBrokerSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::RegisterBrokerRequest>
+                    for RegisterBrokerSvc<T> {
+                        type Response = super::RegisterBrokerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterBrokerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::register_broker(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterBrokerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/BrokerSession" => {
                     #[allow(non_camel_case_types)]
@@ -1381,22 +1600,294 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/AlterPartitions" => {
-                    crate::call::serve!(self.alter_partitions(req as super::AlterPartitionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AlterPartitionsSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::AlterPartitionsRequest>
+                    for AlterPartitionsSvc<T> {
+                        type Response = super::AlterPartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterPartitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::alter_partitions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterPartitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/HandOverPartitions" => {
-                    crate::call::serve!(self.hand_over_partitions(req as super::HandOverPartitionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct HandOverPartitionsSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::HandOverPartitionsRequest>
+                    for HandOverPartitionsSvc<T> {
+                        type Response = super::HandOverPartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HandOverPartitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::hand_over_partitions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HandOverPartitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/BrokerHeartbeat" => {
-                    crate::call::serve!(self.broker_heartbeat(req as super::BrokerHeartbeatRequest))
+                    #[allow(non_camel_case_types)]
+                    struct BrokerHeartbeatSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::BrokerHeartbeatRequest>
+                    for BrokerHeartbeatSvc<T> {
+                        type Response = super::BrokerHeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BrokerHeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::broker_heartbeat(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BrokerHeartbeatSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/AllocateProducerIds" => {
-                    crate::call::serve!(self.allocate_producer_ids(req as super::AllocateProducerIdsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AllocateProducerIdsSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
+                    for AllocateProducerIdsSvc<T> {
+                        type Response = super::AllocateProducerIdsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AllocateProducerIdsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::allocate_producer_ids(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AllocateProducerIdsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/CreateTransactionsTopic" => {
-                    crate::call::serve!(self.create_transactions_topic(req as super::CreateTransactionsTopicRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CreateTransactionsTopicSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::CreateTransactionsTopicRequest>
+                    for CreateTransactionsTopicSvc<T> {
+                        type Response = super::CreateTransactionsTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::CreateTransactionsTopicRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::create_transactions_topic(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateTransactionsTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/RegisterCoordinator" => {
-                    crate::call::serve!(self.register_coordinator(req as super::RegisterCoordinatorRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RegisterCoordinatorSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::RegisterCoordinatorRequest>
+                    for RegisterCoordinatorSvc<T> {
+                        type Response = super::RegisterCoordinatorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterCoordinatorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::register_coordinator(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterCoordinatorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/CoordinatorSession" => {
                     #[allow(non_camel_case_types)]
@@ -1451,13 +1942,141 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/RenewShardLease" => {
-                    crate::call::serve!(self.renew_shard_lease(req as super::RenewShardLeaseRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RenewShardLeaseSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::RenewShardLeaseRequest>
+                    for RenewShardLeaseSvc<T> {
+                        type Response = super::RenewShardLeaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewShardLeaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::renew_shard_lease(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewShardLeaseSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/ReportData" => {
-                    crate::call::serve!(self.report_data(req as super::ReportDataRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ReportDataSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ReportDataRequest>
+                    for ReportDataSvc<T> {
+                        type Response = super::ReportDataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportDataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::report_data(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportDataSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/ChangeAccess" => {
-                    crate::call::serve!(self.change_access(req as super::ChangeAccessRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ChangeAccessSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ChangeAccessRequest>
+                    for ChangeAccessSvc<T> {
+                        type Response = super::ChangeAccessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::change_access(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeAccessSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/WatchImage" => {
                     #[allow(non_camel_case_types)]
@@ -1506,7 +2125,50 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ControllerService/DescribeQuorum" => {
-                    crate::call::serve!(self.describe_quorum(req as super::DescribeQuorumRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeQuorumSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::DescribeQuorumRequest>
+                    for DescribeQuorumSvc<T> {
+                        type Response = super::DescribeQuorumResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeQuorumRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::describe_quorum(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeQuorumSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -1804,11 +2466,27 @@ pub mod transaction_marker_service_client {
             tonic::Response<super::WriteMarkersResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::WriteMarkersResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.TransactionMarkerService",
+                        "WriteMarkers",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -1914,7 +2592,53 @@ pub mod transaction_marker_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.internal.v1.TransactionMarkerService/WriteMarkers" => {
-                    crate::call::serve!(self.write_markers(req as super::WriteMarkersRequest))
+                    #[allow(non_camel_case_types)]
+                    struct WriteMarkersSvc<T: TransactionMarkerService>(pub Arc<T>);
+                    impl<
+                        T: TransactionMarkerService,
+                    > tonic::server::UnaryService<super::WriteMarkersRequest>
+                    for WriteMarkersSvc<T> {
+                        type Response = super::WriteMarkersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteMarkersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionMarkerService>::write_markers(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteMarkersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -3555,11 +4279,27 @@ pub mod replication_service_client {
             tonic::Response<super::ReadReplicaResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ReadReplicaResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ReplicationService/ReadReplica", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ReplicationService/ReadReplica",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ReplicationService",
+                        "ReadReplica",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the problems of the broker that answers. Called by another broker that describes the cluster to a
         /// client.
@@ -3570,11 +4310,27 @@ pub mod replication_service_client {
             tonic::Response<super::DescribeProblemsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeProblemsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.internal.v1.ReplicationService/DescribeProblems", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ReplicationService/DescribeProblems",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ReplicationService",
+                        "DescribeProblems",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -3753,10 +4509,99 @@ pub mod replication_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ReplicationService/ReadReplica" => {
-                    crate::call::serve!(self.read_replica(req as super::ReadReplicaRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ReadReplicaSvc<T: ReplicationService>(pub Arc<T>);
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::UnaryService<super::ReadReplicaRequest>
+                    for ReadReplicaSvc<T> {
+                        type Response = super::ReadReplicaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadReplicaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReplicationService>::read_replica(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadReplicaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.internal.v1.ReplicationService/DescribeProblems" => {
-                    crate::call::serve!(self.describe_problems(req as super::DescribeProblemsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeProblemsSvc<T: ReplicationService>(pub Arc<T>);
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::UnaryService<super::DescribeProblemsRequest>
+                    for DescribeProblemsSvc<T> {
+                        type Response = super::DescribeProblemsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeProblemsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReplicationService>::describe_problems(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeProblemsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {

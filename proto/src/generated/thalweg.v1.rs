@@ -572,11 +572,22 @@ pub mod access_service_client {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CreateTokenResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/CreateToken", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/CreateToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CreateToken"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the tokens, without their secrets.
         pub async fn list_tokens(
@@ -586,11 +597,22 @@ pub mod access_service_client {
             tonic::Response<super::ListTokensResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListTokensResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/ListTokens", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/ListTokens",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListTokens"));
+            self.inner.unary(req, path, codec).await
         }
         /// Revokes a token. Brokers end the open streams of its users as soon as they learn of it.
         /// Errors: NOT_FOUND.
@@ -601,11 +623,22 @@ pub mod access_service_client {
             tonic::Response<super::DeleteTokenResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteTokenResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/DeleteToken", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/DeleteToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DeleteToken"));
+            self.inner.unary(req, path, codec).await
         }
         /// Creates a user with a password, for LoginService. The cluster stores a hash of the password.
         /// Errors: INVALID_ARGUMENT with the name of the field; RESOURCE_EXHAUSTED (too many logins at the moment).
@@ -616,11 +649,22 @@ pub mod access_service_client {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CreateUserResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/CreateUser", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/CreateUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CreateUser"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the users who have passwords.
         pub async fn list_users(
@@ -630,11 +674,22 @@ pub mod access_service_client {
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListUsersResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/ListUsers", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/ListUsers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListUsers"));
+            self.inner.unary(req, path, codec).await
         }
         /// Changes the password of a user, and ends the user's logins with their open streams.
         /// Errors: INVALID_ARGUMENT with the name of the field; RESOURCE_EXHAUSTED (too many logins at the moment).
@@ -645,11 +700,22 @@ pub mod access_service_client {
             tonic::Response<super::SetPasswordResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::SetPasswordResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/SetPassword", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/SetPassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "SetPassword"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes the password of a user, and ends the user's logins with their open streams. Other tokens, access
         /// rules and roles of the user stay.
@@ -661,11 +727,22 @@ pub mod access_service_client {
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteUserResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/DeleteUser", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/DeleteUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DeleteUser"));
+            self.inner.unary(req, path, codec).await
         }
         /// Adds access rules. A rule that exists already is kept.
         /// Errors: INVALID_ARGUMENT with the name of the field.
@@ -676,11 +753,22 @@ pub mod access_service_client {
             tonic::Response<super::AddAccessRulesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AddAccessRulesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/AddAccessRules", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/AddAccessRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "AddAccessRules"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes access rules, and returns those that existed.
         pub async fn remove_access_rules(
@@ -690,11 +778,24 @@ pub mod access_service_client {
             tonic::Response<super::RemoveAccessRulesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RemoveAccessRulesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/RemoveAccessRules", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/RemoveAccessRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.AccessService", "RemoveAccessRules"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the access rules, ordered by resource.
         pub async fn list_access_rules(
@@ -704,11 +805,22 @@ pub mod access_service_client {
             tonic::Response<super::ListAccessRulesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListAccessRulesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/ListAccessRules", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/ListAccessRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListAccessRules"));
+            self.inner.unary(req, path, codec).await
         }
         /// Gives roles to principals, or takes them away. A principal has all rights of its roles.
         pub async fn alter_roles(
@@ -718,11 +830,22 @@ pub mod access_service_client {
             tonic::Response<super::AlterRolesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AlterRolesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/AlterRoles", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/AlterRoles",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "AlterRoles"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists which principal has which role.
         pub async fn list_roles(
@@ -732,11 +855,22 @@ pub mod access_service_client {
             tonic::Response<super::ListRolesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListRolesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/ListRoles", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/ListRoles",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListRoles"));
+            self.inner.unary(req, path, codec).await
         }
         /// Limits how much a caller may use of each broker.
         /// Errors: INVALID_ARGUMENT with the name of the field.
@@ -747,11 +881,22 @@ pub mod access_service_client {
             tonic::Response<super::SetQuotaResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::SetQuotaResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/SetQuota", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/SetQuota",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "SetQuota"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the quotas, ordered by principal.
         pub async fn list_quotas(
@@ -761,11 +906,22 @@ pub mod access_service_client {
             tonic::Response<super::ListQuotasResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListQuotasResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/ListQuotas", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/ListQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "ListQuotas"));
+            self.inner.unary(req, path, codec).await
         }
         /// Answers whether a principal may do something, and which rule decides.
         pub async fn check_access(
@@ -775,11 +931,22 @@ pub mod access_service_client {
             tonic::Response<super::CheckAccessResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CheckAccessResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/CheckAccess", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/CheckAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "CheckAccess"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the principal of the caller.
         pub async fn describe_caller(
@@ -789,11 +956,22 @@ pub mod access_service_client {
             tonic::Response<super::DescribeCallerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeCallerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/DescribeCaller", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/DescribeCaller",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "DescribeCaller"));
+            self.inner.unary(req, path, codec).await
         }
         /// Ends the login whose token the caller uses, and the streams that use it. Does nothing for callers with
         /// another credential.
@@ -801,11 +979,22 @@ pub mod access_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LogoutRequest>,
         ) -> std::result::Result<tonic::Response<super::LogoutResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::LogoutResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AccessService/Logout", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AccessService/Logout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AccessService", "Logout"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -1049,55 +1238,772 @@ pub mod access_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.AccessService/CreateToken" => {
-                    crate::call::serve!(self.create_token(req as super::CreateTokenRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CreateTokenSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CreateTokenRequest>
+                    for CreateTokenSvc<T> {
+                        type Response = super::CreateTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::create_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/ListTokens" => {
-                    crate::call::serve!(self.list_tokens(req as super::ListTokensRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListTokensSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListTokensRequest>
+                    for ListTokensSvc<T> {
+                        type Response = super::ListTokensResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTokensRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_tokens(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTokensSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/DeleteToken" => {
-                    crate::call::serve!(self.delete_token(req as super::DeleteTokenRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteTokenSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DeleteTokenRequest>
+                    for DeleteTokenSvc<T> {
+                        type Response = super::DeleteTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::delete_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteTokenSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/CreateUser" => {
-                    crate::call::serve!(self.create_user(req as super::CreateUserRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CreateUserSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CreateUserRequest>
+                    for CreateUserSvc<T> {
+                        type Response = super::CreateUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::create_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateUserSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/ListUsers" => {
-                    crate::call::serve!(self.list_users(req as super::ListUsersRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListUsersSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListUsersRequest>
+                    for ListUsersSvc<T> {
+                        type Response = super::ListUsersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_users(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListUsersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/SetPassword" => {
-                    crate::call::serve!(self.set_password(req as super::SetPasswordRequest))
+                    #[allow(non_camel_case_types)]
+                    struct SetPasswordSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::SetPasswordRequest>
+                    for SetPasswordSvc<T> {
+                        type Response = super::SetPasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::set_password(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPasswordSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/DeleteUser" => {
-                    crate::call::serve!(self.delete_user(req as super::DeleteUserRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteUserSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DeleteUserRequest>
+                    for DeleteUserSvc<T> {
+                        type Response = super::DeleteUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::delete_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteUserSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/AddAccessRules" => {
-                    crate::call::serve!(self.add_access_rules(req as super::AddAccessRulesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AddAccessRulesSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::AddAccessRulesRequest>
+                    for AddAccessRulesSvc<T> {
+                        type Response = super::AddAccessRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddAccessRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::add_access_rules(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddAccessRulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/RemoveAccessRules" => {
-                    crate::call::serve!(self.remove_access_rules(req as super::RemoveAccessRulesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RemoveAccessRulesSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::RemoveAccessRulesRequest>
+                    for RemoveAccessRulesSvc<T> {
+                        type Response = super::RemoveAccessRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveAccessRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::remove_access_rules(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveAccessRulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/ListAccessRules" => {
-                    crate::call::serve!(self.list_access_rules(req as super::ListAccessRulesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListAccessRulesSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListAccessRulesRequest>
+                    for ListAccessRulesSvc<T> {
+                        type Response = super::ListAccessRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAccessRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_access_rules(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAccessRulesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/AlterRoles" => {
-                    crate::call::serve!(self.alter_roles(req as super::AlterRolesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AlterRolesSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::AlterRolesRequest>
+                    for AlterRolesSvc<T> {
+                        type Response = super::AlterRolesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterRolesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::alter_roles(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterRolesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/ListRoles" => {
-                    crate::call::serve!(self.list_roles(req as super::ListRolesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListRolesSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListRolesRequest>
+                    for ListRolesSvc<T> {
+                        type Response = super::ListRolesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRolesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_roles(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRolesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/SetQuota" => {
-                    crate::call::serve!(self.set_quota(req as super::SetQuotaRequest))
+                    #[allow(non_camel_case_types)]
+                    struct SetQuotaSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::SetQuotaRequest>
+                    for SetQuotaSvc<T> {
+                        type Response = super::SetQuotaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetQuotaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::set_quota(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetQuotaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/ListQuotas" => {
-                    crate::call::serve!(self.list_quotas(req as super::ListQuotasRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListQuotasSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListQuotasRequest>
+                    for ListQuotasSvc<T> {
+                        type Response = super::ListQuotasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQuotasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::list_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQuotasSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/CheckAccess" => {
-                    crate::call::serve!(self.check_access(req as super::CheckAccessRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CheckAccessSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CheckAccessRequest>
+                    for CheckAccessSvc<T> {
+                        type Response = super::CheckAccessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::check_access(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckAccessSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/DescribeCaller" => {
-                    crate::call::serve!(self.describe_caller(req as super::DescribeCallerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeCallerSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DescribeCallerRequest>
+                    for DescribeCallerSvc<T> {
+                        type Response = super::DescribeCallerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeCallerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::describe_caller(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeCallerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AccessService/Logout" => {
-                    crate::call::serve!(self.logout(req as super::LogoutRequest))
+                    #[allow(non_camel_case_types)]
+                    struct LogoutSvc<T: AccessService>(pub Arc<T>);
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::LogoutRequest>
+                    for LogoutSvc<T> {
+                        type Response = super::LogoutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LogoutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AccessService>::logout(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LogoutSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -1836,11 +2742,22 @@ pub mod login_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LoginRequest>,
         ) -> std::result::Result<tonic::Response<super::LoginResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::LoginResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.LoginService/Login", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.LoginService/Login",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.LoginService", "Login"));
+            self.inner.unary(req, path, codec).await
         }
         /// Replaces a user's password. All logins of the user end.
         /// Errors: as Login.
@@ -1851,11 +2768,22 @@ pub mod login_service_client {
             tonic::Response<super::ChangePasswordResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ChangePasswordResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.LoginService/ChangePassword", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.LoginService/ChangePassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.LoginService", "ChangePassword"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -1971,10 +2899,93 @@ pub mod login_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.LoginService/Login" => {
-                    crate::call::serve!(self.login(req as super::LoginRequest))
+                    #[allow(non_camel_case_types)]
+                    struct LoginSvc<T: LoginService>(pub Arc<T>);
+                    impl<
+                        T: LoginService,
+                    > tonic::server::UnaryService<super::LoginRequest> for LoginSvc<T> {
+                        type Response = super::LoginResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LoginRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LoginService>::login(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LoginSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.LoginService/ChangePassword" => {
-                    crate::call::serve!(self.change_password(req as super::ChangePasswordRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ChangePasswordSvc<T: LoginService>(pub Arc<T>);
+                    impl<
+                        T: LoginService,
+                    > tonic::server::UnaryService<super::ChangePasswordRequest>
+                    for ChangePasswordSvc<T> {
+                        type Response = super::ChangePasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangePasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LoginService>::change_password(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangePasswordSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -2442,11 +3453,22 @@ pub mod producer_service_client {
             tonic::Response<super::ProduceResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ProduceResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ProducerService/Produce", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ProducerService/Produce",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ProducerService", "Produce"));
+            self.inner.unary(req, path, codec).await
         }
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
@@ -2487,11 +3509,22 @@ pub mod producer_service_client {
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::InitProducerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ProducerService/InitProducer", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ProducerService/InitProducer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ProducerService", "InitProducer"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -2621,7 +3654,49 @@ pub mod producer_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.ProducerService/Produce" => {
-                    crate::call::serve!(self.produce(req as super::ProduceRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ProduceSvc<T: ProducerService>(pub Arc<T>);
+                    impl<
+                        T: ProducerService,
+                    > tonic::server::UnaryService<super::ProduceRequest>
+                    for ProduceSvc<T> {
+                        type Response = super::ProduceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProduceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ProducerService>::produce(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ProduceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.ProducerService/ProduceStream" => {
                     #[allow(non_camel_case_types)]
@@ -2673,7 +3748,49 @@ pub mod producer_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.ProducerService/InitProducer" => {
-                    crate::call::serve!(self.init_producer(req as super::InitProducerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct InitProducerSvc<T: ProducerService>(pub Arc<T>);
+                    impl<
+                        T: ProducerService,
+                    > tonic::server::UnaryService<super::InitProducerRequest>
+                    for InitProducerSvc<T> {
+                        type Response = super::InitProducerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InitProducerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ProducerService>::init_producer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InitProducerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -3285,11 +4402,22 @@ pub mod consumer_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::FetchResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ConsumerService/Fetch", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ConsumerService/Fetch",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "Fetch"));
+            self.inner.unary(req, path, codec).await
         }
         /// Reads continuously, as long as the client grants credit. The first message must be `start`. When the
         /// client half-closes, the server ends the stream with OK.
@@ -3358,11 +4486,22 @@ pub mod consumer_service_client {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ConsumerService/ListOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ConsumerService/ListOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "ListOffsets"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -3504,7 +4643,48 @@ pub mod consumer_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.ConsumerService/Fetch" => {
-                    crate::call::serve!(self.fetch(req as super::FetchRequest))
+                    #[allow(non_camel_case_types)]
+                    struct FetchSvc<T: ConsumerService>(pub Arc<T>);
+                    impl<
+                        T: ConsumerService,
+                    > tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
+                        type Response = super::FetchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConsumerService>::fetch(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.ConsumerService/FetchStream" => {
                     #[allow(non_camel_case_types)]
@@ -3601,7 +4781,49 @@ pub mod consumer_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.ConsumerService/ListOffsets" => {
-                    crate::call::serve!(self.list_offsets(req as super::ListOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListOffsetsSvc<T: ConsumerService>(pub Arc<T>);
+                    impl<
+                        T: ConsumerService,
+                    > tonic::server::UnaryService<super::ListOffsetsRequest>
+                    for ListOffsetsSvc<T> {
+                        type Response = super::ListOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConsumerService>::list_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -4503,11 +5725,22 @@ pub mod admin_service_client {
             tonic::Response<super::CreateTopicsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CreateTopicsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/CreateTopics", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/CreateTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "CreateTopics"));
+            self.inner.unary(req, path, codec).await
         }
         /// Deletes topics and all their records.
         /// Errors: NOT_FOUND.
@@ -4518,11 +5751,22 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteTopicsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteTopicsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DeleteTopics", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DeleteTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteTopics"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists topics, ordered by name.
         pub async fn list_topics(
@@ -4532,11 +5776,22 @@ pub mod admin_service_client {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListTopicsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/ListTopics", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ListTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListTopics"));
+            self.inner.unary(req, path, codec).await
         }
         /// Describes topics: partitions, leaders, replicas, ISR, configuration.
         /// Errors: NOT_FOUND.
@@ -4547,11 +5802,22 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeTopicsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeTopicsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DescribeTopics", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DescribeTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeTopics"));
+            self.inner.unary(req, path, codec).await
         }
         /// Adds partitions to a topic. The number of partitions cannot be reduced. Some keys move to other
         /// partitions.
@@ -4562,11 +5828,22 @@ pub mod admin_service_client {
             tonic::Response<super::CreatePartitionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CreatePartitionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/CreatePartitions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/CreatePartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "CreatePartitions"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the complete configuration of a topic: value, default, unit and meaning of each key.
         pub async fn describe_configs(
@@ -4576,11 +5853,22 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeConfigsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeConfigsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DescribeConfigs", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DescribeConfigs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeConfigs"));
+            self.inner.unary(req, path, codec).await
         }
         /// Sets keys of a topic's configuration, or resets them to their defaults.
         pub async fn alter_configs(
@@ -4590,11 +5878,22 @@ pub mod admin_service_client {
             tonic::Response<super::AlterConfigsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AlterConfigsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/AlterConfigs", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/AlterConfigs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "AlterConfigs"));
+            self.inner.unary(req, path, codec).await
         }
         /// Deletes the records below an offset. They can no longer be read, and their disk space is freed later.
         pub async fn delete_records(
@@ -4604,11 +5903,22 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteRecordsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DeleteRecords", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DeleteRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteRecords"));
+            self.inner.unary(req, path, codec).await
         }
         /// Moves leaderships to the preferred replicas, or elects leaders for offline partitions, which may lose
         /// records.
@@ -4619,11 +5929,22 @@ pub mod admin_service_client {
             tonic::Response<super::ElectLeadersResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ElectLeadersResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/ElectLeaders", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ElectLeaders",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ElectLeaders"));
+            self.inner.unary(req, path, codec).await
         }
         /// Moves partitions to other replicas. Answers when the change is recorded in the metadata.
         /// ListReassignments shows the progress.
@@ -4635,11 +5956,24 @@ pub mod admin_service_client {
             tonic::Response<super::ReassignPartitionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ReassignPartitionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/ReassignPartitions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ReassignPartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.AdminService", "ReassignPartitions"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the reassignments in progress.
         pub async fn list_reassignments(
@@ -4649,11 +5983,22 @@ pub mod admin_service_client {
             tonic::Response<super::ListReassignmentsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListReassignmentsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/ListReassignments", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ListReassignments",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListReassignments"));
+            self.inner.unary(req, path, codec).await
         }
         /// Starts to move all replicas off a broker, or cancels this. DescribeCluster shows how many replicas are
         /// left.
@@ -4665,11 +6010,22 @@ pub mod admin_service_client {
             tonic::Response<super::DrainBrokerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DrainBrokerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DrainBroker", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DrainBroker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DrainBroker"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a broker from the metadata. The broker must be down and hold no replica.
         /// Errors: NOT_FOUND, FAILED_PRECONDITION.
@@ -4680,11 +6036,22 @@ pub mod admin_service_client {
             tonic::Response<super::UnregisterBrokerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::UnregisterBrokerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/UnregisterBroker", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/UnregisterBroker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "UnregisterBroker"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a coordinator from the metadata. A coordinator that was shut down normally, or that has been down
         /// for a long time, is removed without this call.
@@ -4696,11 +6063,24 @@ pub mod admin_service_client {
             tonic::Response<super::UnregisterCoordinatorResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::UnregisterCoordinatorResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/UnregisterCoordinator", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/UnregisterCoordinator",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.AdminService", "UnregisterCoordinator"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Adds a voter to the controllers' Raft group. The new controller must be running, started with --join.
         /// Answers when the controller is a voter.
@@ -4712,11 +6092,22 @@ pub mod admin_service_client {
             tonic::Response<super::AddVoterResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AddVoterResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/AddVoter", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/AddVoter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "AddVoter"));
+            self.inner.unary(req, path, codec).await
         }
         /// Removes a voter. Its id cannot be used again.
         /// Errors: FAILED_PRECONDITION.
@@ -4727,11 +6118,22 @@ pub mod admin_service_client {
             tonic::Response<super::RemoveVoterResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RemoveVoterResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/RemoveVoter", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/RemoveVoter",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "RemoveVoter"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists data that brokers have set aside because the metadata does not know it. This happens when the
         /// controllers were restored from an older copy, or set up again. Only live brokers are asked.
@@ -4743,11 +6145,22 @@ pub mod admin_service_client {
             tonic::Response<super::ListSetAsideResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListSetAsideResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/ListSetAside", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ListSetAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListSetAside"));
+            self.inner.unary(req, path, codec).await
         }
         /// Restores topics from data that was set aside, with their ids, partitions, replicas and configuration.
         /// Errors: NOT_FOUND, ALREADY_EXISTS (another topic has the name), FAILED_PRECONDITION (brokers that hold
@@ -4759,11 +6172,22 @@ pub mod admin_service_client {
             tonic::Response<super::RestoreSetAsideResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::RestoreSetAsideResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/RestoreSetAside", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/RestoreSetAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "RestoreSetAside"));
+            self.inner.unary(req, path, codec).await
         }
         /// Deletes data that was set aside. Answers when the brokers have deleted it.
         /// Errors: NOT_FOUND.
@@ -4774,11 +6198,22 @@ pub mod admin_service_client {
             tonic::Response<super::DeleteSetAsideResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteSetAsideResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DeleteSetAside", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DeleteSetAside",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteSetAside"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the feature level in force, and the levels that each process supports.
         /// Errors: UNAVAILABLE.
@@ -4789,11 +6224,22 @@ pub mod admin_service_client {
             tonic::Response<super::DescribeFeaturesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeFeaturesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/DescribeFeatures", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/DescribeFeatures",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "DescribeFeatures"));
+            self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level. The level cannot be lowered again.
         /// Errors: FAILED_PRECONDITION with the names of the processes that are too old or did not report their
@@ -4805,11 +6251,22 @@ pub mod admin_service_client {
             tonic::Response<super::UpgradeFeaturesResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::UpgradeFeaturesResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.AdminService/UpgradeFeatures", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/UpgradeFeatures",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "UpgradeFeatures"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -5097,67 +6554,956 @@ pub mod admin_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.AdminService/CreateTopics" => {
-                    crate::call::serve!(self.create_topics(req as super::CreateTopicsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CreateTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::CreateTopicsRequest>
+                    for CreateTopicsSvc<T> {
+                        type Response = super::CreateTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::create_topics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateTopicsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DeleteTopics" => {
-                    crate::call::serve!(self.delete_topics(req as super::DeleteTopicsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DeleteTopicsRequest>
+                    for DeleteTopicsSvc<T> {
+                        type Response = super::DeleteTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::delete_topics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteTopicsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/ListTopics" => {
-                    crate::call::serve!(self.list_topics(req as super::ListTopicsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListTopicsRequest>
+                    for ListTopicsSvc<T> {
+                        type Response = super::ListTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_topics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTopicsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DescribeTopics" => {
-                    crate::call::serve!(self.describe_topics(req as super::DescribeTopicsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeTopicsRequest>
+                    for DescribeTopicsSvc<T> {
+                        type Response = super::DescribeTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_topics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeTopicsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/CreatePartitions" => {
-                    crate::call::serve!(self.create_partitions(req as super::CreatePartitionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CreatePartitionsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::CreatePartitionsRequest>
+                    for CreatePartitionsSvc<T> {
+                        type Response = super::CreatePartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreatePartitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::create_partitions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreatePartitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DescribeConfigs" => {
-                    crate::call::serve!(self.describe_configs(req as super::DescribeConfigsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeConfigsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeConfigsRequest>
+                    for DescribeConfigsSvc<T> {
+                        type Response = super::DescribeConfigsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeConfigsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_configs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeConfigsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/AlterConfigs" => {
-                    crate::call::serve!(self.alter_configs(req as super::AlterConfigsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AlterConfigsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::AlterConfigsRequest>
+                    for AlterConfigsSvc<T> {
+                        type Response = super::AlterConfigsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterConfigsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::alter_configs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterConfigsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DeleteRecords" => {
-                    crate::call::serve!(self.delete_records(req as super::DeleteRecordsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteRecordsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DeleteRecordsRequest>
+                    for DeleteRecordsSvc<T> {
+                        type Response = super::DeleteRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::delete_records(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/ElectLeaders" => {
-                    crate::call::serve!(self.elect_leaders(req as super::ElectLeadersRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ElectLeadersSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ElectLeadersRequest>
+                    for ElectLeadersSvc<T> {
+                        type Response = super::ElectLeadersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ElectLeadersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::elect_leaders(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ElectLeadersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/ReassignPartitions" => {
-                    crate::call::serve!(self.reassign_partitions(req as super::ReassignPartitionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ReassignPartitionsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ReassignPartitionsRequest>
+                    for ReassignPartitionsSvc<T> {
+                        type Response = super::ReassignPartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReassignPartitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::reassign_partitions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReassignPartitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/ListReassignments" => {
-                    crate::call::serve!(self.list_reassignments(req as super::ListReassignmentsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListReassignmentsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListReassignmentsRequest>
+                    for ListReassignmentsSvc<T> {
+                        type Response = super::ListReassignmentsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListReassignmentsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_reassignments(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListReassignmentsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DrainBroker" => {
-                    crate::call::serve!(self.drain_broker(req as super::DrainBrokerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DrainBrokerSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DrainBrokerRequest>
+                    for DrainBrokerSvc<T> {
+                        type Response = super::DrainBrokerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DrainBrokerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::drain_broker(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DrainBrokerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/UnregisterBroker" => {
-                    crate::call::serve!(self.unregister_broker(req as super::UnregisterBrokerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct UnregisterBrokerSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::UnregisterBrokerRequest>
+                    for UnregisterBrokerSvc<T> {
+                        type Response = super::UnregisterBrokerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnregisterBrokerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::unregister_broker(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnregisterBrokerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/UnregisterCoordinator" => {
-                    crate::call::serve!(self.unregister_coordinator(req as super::UnregisterCoordinatorRequest))
+                    #[allow(non_camel_case_types)]
+                    struct UnregisterCoordinatorSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::UnregisterCoordinatorRequest>
+                    for UnregisterCoordinatorSvc<T> {
+                        type Response = super::UnregisterCoordinatorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnregisterCoordinatorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::unregister_coordinator(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnregisterCoordinatorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/AddVoter" => {
-                    crate::call::serve!(self.add_voter(req as super::AddVoterRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AddVoterSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::AddVoterRequest>
+                    for AddVoterSvc<T> {
+                        type Response = super::AddVoterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddVoterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::add_voter(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddVoterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/RemoveVoter" => {
-                    crate::call::serve!(self.remove_voter(req as super::RemoveVoterRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RemoveVoterSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::RemoveVoterRequest>
+                    for RemoveVoterSvc<T> {
+                        type Response = super::RemoveVoterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveVoterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::remove_voter(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveVoterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/ListSetAside" => {
-                    crate::call::serve!(self.list_set_aside(req as super::ListSetAsideRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListSetAsideSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListSetAsideRequest>
+                    for ListSetAsideSvc<T> {
+                        type Response = super::ListSetAsideResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSetAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_set_aside(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSetAsideSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/RestoreSetAside" => {
-                    crate::call::serve!(self.restore_set_aside(req as super::RestoreSetAsideRequest))
+                    #[allow(non_camel_case_types)]
+                    struct RestoreSetAsideSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::RestoreSetAsideRequest>
+                    for RestoreSetAsideSvc<T> {
+                        type Response = super::RestoreSetAsideResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreSetAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::restore_set_aside(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreSetAsideSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DeleteSetAside" => {
-                    crate::call::serve!(self.delete_set_aside(req as super::DeleteSetAsideRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSetAsideSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DeleteSetAsideRequest>
+                    for DeleteSetAsideSvc<T> {
+                        type Response = super::DeleteSetAsideResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSetAsideRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::delete_set_aside(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSetAsideSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/DescribeFeatures" => {
-                    crate::call::serve!(self.describe_features(req as super::DescribeFeaturesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeFeaturesSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeFeaturesRequest>
+                    for DescribeFeaturesSvc<T> {
+                        type Response = super::DescribeFeaturesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeFeaturesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_features(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeFeaturesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.AdminService/UpgradeFeatures" => {
-                    crate::call::serve!(self.upgrade_features(req as super::UpgradeFeaturesRequest))
+                    #[allow(non_camel_case_types)]
+                    struct UpgradeFeaturesSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::UpgradeFeaturesRequest>
+                    for UpgradeFeaturesSvc<T> {
+                        type Response = super::UpgradeFeaturesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpgradeFeaturesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::upgrade_features(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpgradeFeaturesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -5617,11 +7963,22 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeClusterResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ClusterService/DescribeCluster", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ClusterService/DescribeCluster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeCluster"));
+            self.inner.unary(req, path, codec).await
         }
         /// Describes the broker that answers: version, resources, log directories.
         pub async fn describe_broker(
@@ -5631,11 +7988,22 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeBrokerResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeBrokerResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ClusterService/DescribeBroker", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ClusterService/DescribeBroker",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeBroker"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
         /// the leaders.
@@ -5646,11 +8014,22 @@ pub mod cluster_service_client {
             tonic::Response<super::MetadataResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::MetadataResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.ClusterService/Metadata", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ClusterService/Metadata",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "Metadata"));
+            self.inner.unary(req, path, codec).await
         }
         /// Like Metadata, with a new message after each change.
         pub async fn watch_metadata(
@@ -5810,13 +8189,141 @@ pub mod cluster_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.ClusterService/DescribeCluster" => {
-                    crate::call::serve!(self.describe_cluster(req as super::DescribeClusterRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeClusterSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DescribeClusterRequest>
+                    for DescribeClusterSvc<T> {
+                        type Response = super::DescribeClusterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeClusterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::describe_cluster(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.ClusterService/DescribeBroker" => {
-                    crate::call::serve!(self.describe_broker(req as super::DescribeBrokerRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeBrokerSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DescribeBrokerRequest>
+                    for DescribeBrokerSvc<T> {
+                        type Response = super::DescribeBrokerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeBrokerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::describe_broker(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeBrokerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.ClusterService/Metadata" => {
-                    crate::call::serve!(self.metadata(req as super::MetadataRequest))
+                    #[allow(non_camel_case_types)]
+                    struct MetadataSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::MetadataRequest>
+                    for MetadataSvc<T> {
+                        type Response = super::MetadataResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MetadataRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::metadata(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MetadataSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.ClusterService/WatchMetadata" => {
                     #[allow(non_camel_case_types)]
@@ -7015,11 +9522,22 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::JoinResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/Join", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/Join",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Join"));
+            self.inner.unary(req, path, codec).await
         }
         /// Reads the member's partitions once, and waits up to max_wait_ms for data (long poll). Each poll is also a
         /// heartbeat.
@@ -7036,11 +9554,22 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::PollRequest>,
         ) -> std::result::Result<tonic::Response<super::PollResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::PollResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/Poll", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/Poll",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Poll"));
+            self.inner.unary(req, path, codec).await
         }
         /// One step of the membership protocol (KIP-848): joins, extends the session, acknowledges an assignment, or
         /// leaves.
@@ -7053,11 +9582,22 @@ pub mod group_service_client {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::HeartbeatResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/Heartbeat", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/Heartbeat",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Heartbeat"));
+            self.inner.unary(req, path, codec).await
         }
         /// Leaves a group immediately. The member's partitions go to other members.
         /// Errors: UNKNOWN_MEMBER, UNKNOWN_GROUP, FENCED_INSTANCE, COORDINATOR_NOT_AVAILABLE.
@@ -7065,11 +9605,22 @@ pub mod group_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::LeaveRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status> {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::LeaveResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/Leave", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/Leave",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "Leave"));
+            self.inner.unary(req, path, codec).await
         }
         /// Commits offsets, either as a member, or from outside the group if the group has no members. Answers when
         /// the offsets are durable.
@@ -7083,11 +9634,22 @@ pub mod group_service_client {
             tonic::Response<super::CommitOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::CommitOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/CommitOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/CommitOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "CommitOffsets"));
+            self.inner.unary(req, path, codec).await
         }
         /// Returns committed offsets. An unknown group has no committed offsets; this is not an error.
         /// Errors: UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, COORDINATOR_NOT_AVAILABLE, THROTTLED, UNSTABLE_OFFSETS
@@ -7099,11 +9661,22 @@ pub mod group_service_client {
             tonic::Response<super::FetchOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::FetchOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/FetchOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/FetchOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "FetchOffsets"));
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the groups of the cluster, ordered by id.
         /// Errors: COORDINATOR_NOT_AVAILABLE, THROTTLED.
@@ -7114,11 +9687,22 @@ pub mod group_service_client {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListGroupsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/ListGroups", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/ListGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "ListGroups"));
+            self.inner.unary(req, path, codec).await
         }
         /// Describes groups: members, partitions, committed offsets and lag.
         /// Errors: INVALID_REQUEST (the descriptions together exceed 64 MiB: name fewer groups). Errors of single
@@ -7130,11 +9714,22 @@ pub mod group_service_client {
             tonic::Response<super::DescribeGroupsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeGroupsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/DescribeGroups", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/DescribeGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DescribeGroups"));
+            self.inner.unary(req, path, codec).await
         }
         /// Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
         /// UNSTABLE_OFFSETS (offsets are part of an open transaction).
@@ -7145,11 +9740,22 @@ pub mod group_service_client {
             tonic::Response<super::DeleteGroupsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteGroupsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/DeleteGroups", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/DeleteGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DeleteGroups"));
+            self.inner.unary(req, path, codec).await
         }
         /// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
         /// nothing is deleted.
@@ -7161,11 +9767,22 @@ pub mod group_service_client {
             tonic::Response<super::DeleteOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DeleteOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/DeleteOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/DeleteOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "DeleteOffsets"));
+            self.inner.unary(req, path, codec).await
         }
         /// Changes the committed offsets of a group without members, or only shows the new offsets.
         /// Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_TOPIC, UNKNOWN_GROUP (the request names no topics and
@@ -7177,11 +9794,22 @@ pub mod group_service_client {
             tonic::Response<super::ResetOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ResetOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.GroupService/ResetOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.GroupService/ResetOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.GroupService", "ResetOffsets"));
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -7457,37 +10085,494 @@ pub mod group_service_server {
                     Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/Join" => {
-                    crate::call::serve!(self.join(req as super::JoinRequest))
+                    #[allow(non_camel_case_types)]
+                    struct JoinSvc<T: GroupService>(pub Arc<T>);
+                    impl<T: GroupService> tonic::server::UnaryService<super::JoinRequest>
+                    for JoinSvc<T> {
+                        type Response = super::JoinResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::JoinRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::join(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = JoinSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/Poll" => {
-                    crate::call::serve!(self.poll(req as super::PollRequest))
+                    #[allow(non_camel_case_types)]
+                    struct PollSvc<T: GroupService>(pub Arc<T>);
+                    impl<T: GroupService> tonic::server::UnaryService<super::PollRequest>
+                    for PollSvc<T> {
+                        type Response = super::PollResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PollRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::poll(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PollSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/Heartbeat" => {
-                    crate::call::serve!(self.heartbeat(req as super::HeartbeatRequest))
+                    #[allow(non_camel_case_types)]
+                    struct HeartbeatSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
+                        type Response = super::HeartbeatResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HeartbeatRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::heartbeat(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HeartbeatSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/Leave" => {
-                    crate::call::serve!(self.leave(req as super::LeaveRequest))
+                    #[allow(non_camel_case_types)]
+                    struct LeaveSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::LeaveRequest> for LeaveSvc<T> {
+                        type Response = super::LeaveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LeaveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::leave(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = LeaveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/CommitOffsets" => {
-                    crate::call::serve!(self.commit_offsets(req as super::CommitOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct CommitOffsetsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
+                    for CommitOffsetsSvc<T> {
+                        type Response = super::CommitOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommitOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::commit_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CommitOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/FetchOffsets" => {
-                    crate::call::serve!(self.fetch_offsets(req as super::FetchOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct FetchOffsetsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
+                    for FetchOffsetsSvc<T> {
+                        type Response = super::FetchOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::fetch_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FetchOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/ListGroups" => {
-                    crate::call::serve!(self.list_groups(req as super::ListGroupsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListGroupsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
+                        type Response = super::ListGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::list_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/DescribeGroups" => {
-                    crate::call::serve!(self.describe_groups(req as super::DescribeGroupsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeGroupsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DescribeGroupsRequest>
+                    for DescribeGroupsSvc<T> {
+                        type Response = super::DescribeGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::describe_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/DeleteGroups" => {
-                    crate::call::serve!(self.delete_groups(req as super::DeleteGroupsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteGroupsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DeleteGroupsRequest>
+                    for DeleteGroupsSvc<T> {
+                        type Response = super::DeleteGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::delete_groups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteGroupsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/DeleteOffsets" => {
-                    crate::call::serve!(self.delete_offsets(req as super::DeleteOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DeleteOffsetsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DeleteOffsetsRequest>
+                    for DeleteOffsetsSvc<T> {
+                        type Response = super::DeleteOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::delete_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.GroupService/ResetOffsets" => {
-                    crate::call::serve!(self.reset_offsets(req as super::ResetOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ResetOffsetsSvc<T: GroupService>(pub Arc<T>);
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::ResetOffsetsRequest>
+                    for ResetOffsetsSvc<T> {
+                        type Response = super::ResetOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResetOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as GroupService>::reset_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResetOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {
@@ -7960,11 +11045,22 @@ pub mod transaction_service_client {
             tonic::Response<super::AddOffsetsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AddOffsetsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/AddOffsets", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/AddOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.TransactionService", "AddOffsets"));
+            self.inner.unary(req, path, codec).await
         }
         /// Commits or aborts the transaction. The result is durable when the call returns. Readers see it shortly
         /// afterwards.
@@ -7977,11 +11073,24 @@ pub mod transaction_service_client {
             tonic::Response<super::EndTransactionResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::EndTransactionResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/EndTransaction", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/EndTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.TransactionService", "EndTransaction"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the transactional ids of the cluster.
         pub async fn list_transactions(
@@ -7991,11 +11100,24 @@ pub mod transaction_service_client {
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::ListTransactionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/ListTransactions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/ListTransactions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.TransactionService", "ListTransactions"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Describes transactional ids, with the partitions of their current transactions.
         pub async fn describe_transactions(
@@ -8005,11 +11127,27 @@ pub mod transaction_service_client {
             tonic::Response<super::DescribeTransactionsResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeTransactionsResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/DescribeTransactions", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/DescribeTransactions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.v1.TransactionService",
+                        "DescribeTransactions",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Aborts the current transaction of another producer, which gets TRANSACTION_ABORTED. Can also end a
         /// transaction that is open in one partition and that the coordinator does not know.
@@ -8020,11 +11158,24 @@ pub mod transaction_service_client {
             tonic::Response<super::AbortTransactionResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::AbortTransactionResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/AbortTransaction", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/AbortTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.TransactionService", "AbortTransaction"),
+                );
+            self.inner.unary(req, path, codec).await
         }
         /// Lists the producers that a partition remembers, with the transactions that are open in the partition.
         pub async fn describe_producers(
@@ -8034,11 +11185,24 @@ pub mod transaction_service_client {
             tonic::Response<super::DescribeProducersResponse>,
             tonic::Status,
         > {
-            let request = crate::call::untyped_request(request.into_request());
-            let codec = crate::codec::AnyCodec::decoding::<super::DescribeProducersResponse>();
-            crate::call::unary(&mut self.inner, request, "/thalweg.v1.TransactionService/DescribeProducers", codec)
+            self.inner
+                .ready()
                 .await
-                .map(crate::call::typed_answer)
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/DescribeProducers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.TransactionService", "DescribeProducers"),
+                );
+            self.inner.unary(req, path, codec).await
         }
     }
 }
@@ -8201,22 +11365,292 @@ pub mod transaction_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/thalweg.v1.TransactionService/AddOffsets" => {
-                    crate::call::serve!(self.add_offsets(req as super::AddOffsetsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AddOffsetsSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::AddOffsetsRequest>
+                    for AddOffsetsSvc<T> {
+                        type Response = super::AddOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AddOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::add_offsets(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AddOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.TransactionService/EndTransaction" => {
-                    crate::call::serve!(self.end_transaction(req as super::EndTransactionRequest))
+                    #[allow(non_camel_case_types)]
+                    struct EndTransactionSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::EndTransactionRequest>
+                    for EndTransactionSvc<T> {
+                        type Response = super::EndTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EndTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::end_transaction(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EndTransactionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.TransactionService/ListTransactions" => {
-                    crate::call::serve!(self.list_transactions(req as super::ListTransactionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct ListTransactionsSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListTransactionsSvc<T> {
+                        type Response = super::ListTransactionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTransactionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::list_transactions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListTransactionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.TransactionService/DescribeTransactions" => {
-                    crate::call::serve!(self.describe_transactions(req as super::DescribeTransactionsRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeTransactionsSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::DescribeTransactionsRequest>
+                    for DescribeTransactionsSvc<T> {
+                        type Response = super::DescribeTransactionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTransactionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::describe_transactions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeTransactionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.TransactionService/AbortTransaction" => {
-                    crate::call::serve!(self.abort_transaction(req as super::AbortTransactionRequest))
+                    #[allow(non_camel_case_types)]
+                    struct AbortTransactionSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::AbortTransactionRequest>
+                    for AbortTransactionSvc<T> {
+                        type Response = super::AbortTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AbortTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::abort_transaction(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AbortTransactionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/thalweg.v1.TransactionService/DescribeProducers" => {
-                    crate::call::serve!(self.describe_producers(req as super::DescribeProducersRequest))
+                    #[allow(non_camel_case_types)]
+                    struct DescribeProducersSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::DescribeProducersRequest>
+                    for DescribeProducersSvc<T> {
+                        type Response = super::DescribeProducersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeProducersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::describe_producers(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeProducersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 _ => {
                     Box::pin(async move {

@@ -155,7 +155,6 @@ pub fn configs(image: &MetadataImage, name: &str) -> Result<v1::DescribeConfigsR
 }
 
 /// Describes the cluster in numbers. The caller adds the controllers.
-#[inline] // Compiled in the binary (ADR 24).
 pub fn cluster(image: &MetadataImage) -> v1::DescribeClusterResponse {
     let mut brokers: BTreeMap<BrokerId, v1::Broker> =
         image.brokers().map(|found| (found.id, broker(found))).collect();
@@ -197,7 +196,6 @@ pub fn groups_wait(image: &MetadataImage, needed: u32) -> Option<v1::GroupsWait>
 
 /// Describes the controllers, in order of their ids: the members of the Raft group and those that the
 /// metadata lists.
-#[inline] // Compiled in the binary (ADR 24).
 pub fn controllers(image: &MetadataImage, quorum: &internal::DescribeQuorumResponse) -> Vec<v1::Controller> {
     let voters: BTreeSet<u64> = quorum.voters.iter().copied().collect();
     let known: BTreeMap<u64, String> =

@@ -3,6 +3,5 @@
 use futures_util::stream::BoxStream;
 use tonic::Status;
 
-/// One direction of a streaming call. It is boxed, so that the code for a call is compiled once, wherever its
-/// requests come from.
+/// One direction of a streaming call, wherever its messages come from.
 pub type MessageStream<T> = BoxStream<'static, Result<T, Status>>;

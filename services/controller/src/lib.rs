@@ -53,7 +53,6 @@ use coordinator_heartbeats::CoordinatorHeartbeats;
 use disk::Disk;
 use duties::Duties;
 use duties::internal_topics::InternalTopic;
-use futures_util::future::BoxFuture;
 use metrics::ControllerSource;
 use peers::Peers;
 use quorum::Quorum;
@@ -106,152 +105,147 @@ impl Controller {
     }
 
     /// Like [`Controller::start`], but with a given network and disk. Ignores `config.listen`.
-    // Returns a box, because the compiler translates an `async fn` again in each crate that awaits it.
-    pub fn start_with(
+    pub async fn start_with(
         config: ControllerConfig,
         seams: ControllerSeams,
         shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<Controller, StartError>> {
-        Box::pin(async move {
-            config.check()?;
-            let ControllerSeams { dialer, incoming, address, store } = seams;
-            let own = advertised(&config, address)?;
-            let reserve =
-                Arc::new(if store.is_on_disk() { Reserve::of(&config.data_dir) } else { Reserve::none() });
-            let disk = Disk::of(Arc::clone(&reserve));
-            let runtime = tokio::runtime::Handle::current();
+    ) -> Result<Controller, StartError> {
+        config.check()?;
+        let ControllerSeams { dialer, incoming, address, store } = seams;
+        let own = advertised(&config, address)?;
+        let reserve =
+            Arc::new(if store.is_on_disk() { Reserve::of(&config.data_dir) } else { Reserve::none() });
+        let disk = Disk::of(Arc::clone(&reserve));
+        let runtime = tokio::runtime::Handle::current();
 
-            let open = {
-                let (config, dialer) = (config.clone(), dialer.clone());
-                move || -> Result<_, StartError> {
-                    // `Links` spawns tasks on the current runtime. This closure may run on another thread, so
-                    // enter the runtime first.
-                    let _runtime = runtime.enter();
-                    let store = store.open(&config.data_dir, config.node_id)?;
-                    check_cluster(&config, store.identity().cluster_id.as_ref())?;
-                    let store = ReservedStore::new(store, Arc::clone(&reserve));
-                    reserve.fill();
-                    let published = Published::new(store.identity().cluster_id.clone());
-                    let peers =
-                        Arc::new(Peers::new(config.node_id, own, &config.voters, Arc::clone(&published)));
-                    let links =
-                        Links::new(dialer, Arc::clone(&peers), Arc::clone(&published), config.founding());
-                    let machine = MetadataStateMachine::new(Arc::clone(&published));
-                    let mut raft = RaftConfig::new(config.node_id, config.founding());
-                    raft.tick = config.raft_tick;
-                    raft.first_term = u64::try_from(SystemClock.now_millis()).unwrap_or(0);
-                    let (node, handle) = RaftNode::start(raft, store, machine, GrpcTransport::new(&links))?;
-                    links.attach(handle.clone());
-                    Ok((node, handle, published, peers, links))
-                }
-            };
-            let opened = blocking::run(open).await;
-            let (node, handle, published, peers, links) =
-                opened.map_err(|error| StartError::Interrupted(error.to_string()))??;
-
-            let status = handle.status();
-            let quorum = Quorum::new(handle, published, disk);
-            let router = Router::new(quorum.clone(), Arc::clone(&peers), dialer.clone());
-            let (brokers, coordinators) =
-                (SessionTracker::new(quorum.clone()), SessionTracker::new(quorum.clone()));
-            let reports = Reports::default();
-            let voters = Voters::new(quorum.clone(), Arc::clone(&peers), config.catch_up, dialer);
-            let features = Arc::new(Features::new(
-                quorum.clone(),
-                Arc::clone(&peers),
-                voters.clone(),
-                brokers.clone(),
-                coordinators.clone(),
-            ));
-            let recoveries = Recoveries::new(quorum.clone());
-            let transactions_topic = InternalTopic::transactions(&config);
-            // The server stops only after leadership was handed over, so that calls are answered until then.
-            let serving = Shutdown::new();
-            let server = GrpcServer::builder("controller")
-                .service(AdminServiceServer::new(Admin::new(
-                    quorum.clone(),
-                    router.clone(),
-                    voters.clone(),
-                    Arc::clone(&features),
-                    recoveries.clone(),
-                    &config,
-                )))
-                .service(
-                    ControllerServiceServer::new(
-                        Internal::new(
-                            router.clone(),
-                            BrokerHeartbeats::new(brokers.clone(), reports.clone()),
-                            CoordinatorHeartbeats::new(coordinators.clone()),
-                            voters.clone(),
-                            features,
-                            recoveries.clone(),
-                            transactions_topic.clone(),
-                            serving.clone(),
-                        )
-                        .with_offsets_topic_replicas(config.offsets_topic_replication_factor),
-                    )
-                    // A broker's report names all partitions that the broker has.
-                    .max_decoding_message_size(router::MAX_ANSWER_BYTES),
-                )
-                .service(RaftServiceServer::new(Receiver::new(links, serving.clone())))
-                .descriptors(thalweg_proto::FILE_DESCRIPTOR_SET)
-                .build()?;
-
-            let (node_id, calls, observed) = (config.node_id, server.metrics(), quorum.clone());
-            let supervisor = Supervisor::new(shutdown.clone());
-            let (health, joins, is_ready) = (server.health(), config.join, watch::Sender::new(false));
-            let ready = is_ready.subscribe();
-            health.set_all_not_serving().await;
-            if blocking::is_inline() {
-                supervisor.spawn_critical("raft", node.run());
-            } else {
-                supervisor.spawn_critical("raft", node.spawn_thread()?.join());
+        let open = {
+            let (config, dialer) = (config.clone(), dialer.clone());
+            move || -> Result<_, StartError> {
+                // `Links` spawns tasks on the current runtime. This closure may run on another thread, so
+                // enter the runtime first.
+                let _runtime = runtime.enter();
+                let store = store.open(&config.data_dir, config.node_id)?;
+                check_cluster(&config, store.identity().cluster_id.as_ref())?;
+                let store = ReservedStore::new(store, Arc::clone(&reserve));
+                reserve.fill();
+                let published = Published::new(store.identity().cluster_id.clone());
+                let peers = Arc::new(Peers::new(config.node_id, own, &config.voters, Arc::clone(&published)));
+                let links = Links::new(dialer, Arc::clone(&peers), Arc::clone(&published), config.founding());
+                let machine = MetadataStateMachine::new(Arc::clone(&published));
+                let mut raft = RaftConfig::new(config.node_id, config.founding());
+                raft.tick = config.raft_tick;
+                raft.first_term = u64::try_from(SystemClock.now_millis()).unwrap_or(0);
+                let (node, handle) = RaftNode::start(raft, store, machine, GrpcTransport::new(&links))?;
+                links.attach(handle.clone());
+                Ok((node, handle, published, peers, links))
             }
-            supervisor.spawn_critical(
-                "history",
-                history::check_metadata_history(quorum.clone(), router, shutdown.clone()),
-            );
-            let duties = Duties::new(
+        };
+        let opened = blocking::run(open).await;
+        let (node, handle, published, peers, links) =
+            opened.map_err(|error| StartError::Interrupted(error.to_string()))??;
+
+        let status = handle.status();
+        let quorum = Quorum::new(handle, published, disk);
+        let router = Router::new(quorum.clone(), Arc::clone(&peers), dialer.clone());
+        let (brokers, coordinators) =
+            (SessionTracker::new(quorum.clone()), SessionTracker::new(quorum.clone()));
+        let reports = Reports::default();
+        let voters = Voters::new(quorum.clone(), Arc::clone(&peers), config.catch_up, dialer);
+        let features = Arc::new(Features::new(
+            quorum.clone(),
+            Arc::clone(&peers),
+            voters.clone(),
+            brokers.clone(),
+            coordinators.clone(),
+        ));
+        let recoveries = Recoveries::new(quorum.clone());
+        let transactions_topic = InternalTopic::transactions(&config);
+        // The server stops only after leadership was handed over, so that calls are answered until then.
+        let serving = Shutdown::new();
+        let server = GrpcServer::builder("controller")
+            .service(AdminServiceServer::new(Admin::new(
                 quorum.clone(),
-                peers,
-                brokers,
-                coordinators,
-                reports,
-                voters,
-                recoveries,
-                transactions_topic,
-                config,
-            );
-            supervisor.spawn_critical("leader duties", duties.run(shutdown.clone()));
-            supervisor.spawn("readiness", {
-                let (quorum, shutdown) = (quorum.clone(), shutdown.clone());
-                async move {
-                    tokio::select! {
-                        () = readiness::caught_up(&quorum, joins) => {}
-                        () = shutdown.triggered() => return,
-                    }
-                    tracing::info!(node = %node_id, "controller ready");
-                    health.set_all_serving().await;
-                    is_ready.send_replace(true);
+                router.clone(),
+                voters.clone(),
+                Arc::clone(&features),
+                recoveries.clone(),
+                &config,
+            )))
+            .service(
+                ControllerServiceServer::new(
+                    Internal::new(
+                        router.clone(),
+                        BrokerHeartbeats::new(brokers.clone(), reports.clone()),
+                        CoordinatorHeartbeats::new(coordinators.clone()),
+                        voters.clone(),
+                        features,
+                        recoveries.clone(),
+                        transactions_topic.clone(),
+                        serving.clone(),
+                    )
+                    .with_offsets_topic_replicas(config.offsets_topic_replication_factor),
+                )
+                // A broker's report names all partitions that the broker has.
+                .max_decoding_message_size(router::MAX_ANSWER_BYTES),
+            )
+            .service(RaftServiceServer::new(Receiver::new(links, serving.clone())))
+            .descriptors(thalweg_proto::FILE_DESCRIPTOR_SET)
+            .build()?;
+
+        let (node_id, calls, observed) = (config.node_id, server.metrics(), quorum.clone());
+        let supervisor = Supervisor::new(shutdown.clone());
+        let (health, joins, is_ready) = (server.health(), config.join, watch::Sender::new(false));
+        let ready = is_ready.subscribe();
+        health.set_all_not_serving().await;
+        if blocking::is_inline() {
+            supervisor.spawn_critical("raft", node.run());
+        } else {
+            supervisor.spawn_critical("raft", node.spawn_thread()?.join());
+        }
+        supervisor.spawn_critical(
+            "history",
+            history::check_metadata_history(quorum.clone(), router, shutdown.clone()),
+        );
+        let duties = Duties::new(
+            quorum.clone(),
+            peers,
+            brokers,
+            coordinators,
+            reports,
+            voters,
+            recoveries,
+            transactions_topic,
+            config,
+        );
+        supervisor.spawn_critical("leader duties", duties.run(shutdown.clone()));
+        supervisor.spawn("readiness", {
+            let (quorum, shutdown) = (quorum.clone(), shutdown.clone());
+            async move {
+                tokio::select! {
+                    () = readiness::caught_up(&quorum, joins) => {}
+                    () = shutdown.triggered() => return,
                 }
-            });
-            supervisor.spawn_critical("hand-over at shutdown", {
-                let (quorum, serving) = (quorum.clone(), serving.clone());
-                async move {
-                    shutdown.triggered().await;
-                    hand_over(&quorum).await;
-                    serving.trigger();
-                }
-            });
-            supervisor.spawn_critical("controller server", async move {
-                let served = server.serve(incoming, serving).await;
-                // Stop the Raft node after the server: calls that are still being answered may need it.
-                quorum.shutdown();
-                served
-            });
-            tracing::info!(node = %node_id, listen = %address, "controller serves");
-            Ok(Controller { supervisor, listen: address, node_id, quorum: observed, calls, status, ready })
-        })
+                tracing::info!(node = %node_id, "controller ready");
+                health.set_all_serving().await;
+                is_ready.send_replace(true);
+            }
+        });
+        supervisor.spawn_critical("hand-over at shutdown", {
+            let (quorum, serving) = (quorum.clone(), serving.clone());
+            async move {
+                shutdown.triggered().await;
+                hand_over(&quorum).await;
+                serving.trigger();
+            }
+        });
+        supervisor.spawn_critical("controller server", async move {
+            let served = server.serve(incoming, serving).await;
+            // Stop the Raft node after the server: calls that are still being answered may need it.
+            quorum.shutdown();
+            served
+        });
+        tracing::info!(node = %node_id, listen = %address, "controller serves");
+        Ok(Controller { supervisor, listen: address, node_id, quorum: observed, calls, status, ready })
     }
 
     /// The address at which services reach this controller.
@@ -283,12 +277,10 @@ impl Controller {
     }
 
     /// Waits until the controller has stopped. An error names the task that failed.
-    pub fn join(self) -> BoxFuture<'static, Result<(), ControllerError>> {
-        Box::pin(async move {
-            self.supervisor.join(HAND_OVER + DRAIN + STOP_GRACE).await?;
-            tracing::info!("controller stopped");
-            Ok(())
-        })
+    pub async fn join(self) -> Result<(), ControllerError> {
+        self.supervisor.join(HAND_OVER + DRAIN + STOP_GRACE).await?;
+        tracing::info!("controller stopped");
+        Ok(())
     }
 }
 

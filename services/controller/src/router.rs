@@ -3,9 +3,7 @@
 use crate::config::PROPOSE_TIMEOUT;
 use crate::peers::Peers;
 use crate::quorum::{Quorum, no_leader};
-use futures_util::TryFutureExt;
 use std::error::Error;
-use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,9 +12,9 @@ use thalweg_core::{ErrorCode, NodeId};
 use thalweg_proto::ApiError;
 use thalweg_raft::{RaftStatus, Role};
 use thalweg_runtime::{Dialer, RequestDeadline};
-use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, ConnectError, Extensions, Request, Response, Status};
+use tonic::{Code, ConnectError, Request, Response, Status};
 
 /// Metadata key that marks a forwarded call. Its value is the cluster id of the controller that forwarded it.
 /// A forwarded call is not forwarded again, so two controllers that each believe the other leads cannot send
@@ -64,25 +62,8 @@ impl Router {
     /// Errors: `CONTROLLER_NOT_AVAILABLE` if no leader is known, or if the call was forwarded here and this
     /// controller does not lead.
     pub async fn route<T>(&self, request: Request<T>) -> Result<Route<T>, ApiError> {
-        Ok(match self.find_leader(request.metadata(), request.extensions()).await? {
-            None => Route::Here(request),
-            Some((leader, channel, metadata)) => Route::There(
-                leader,
-                channel,
-                Request::from_parts(metadata, Extensions::new(), request.into_inner()),
-            ),
-        })
-    }
-
-    /// The leader, the connection to it, and the metadata of the forwarded call. `None` if this controller
-    /// leads.
-    async fn find_leader(
-        &self,
-        metadata: &MetadataMap,
-        extensions: &Extensions,
-    ) -> Result<Option<(NodeId, Channel, MetadataMap)>, ApiError> {
         let ours = self.shared.quorum.published().image().cluster_id().map(ToString::to_string);
-        let theirs = metadata.get(FORWARDED).map(|cluster| cluster.to_str().unwrap_or_default());
+        let theirs = request.metadata().get(FORWARDED).map(|cluster| cluster.to_str().unwrap_or_default());
         if let (Some(theirs), Some(ours)) = (theirs.filter(|cluster| !cluster.is_empty()), &ours)
             && theirs != ours
         {
@@ -93,24 +74,26 @@ impl Router {
         let mut status = self.shared.quorum.status();
         let leads = |status: &RaftStatus| status.role == Role::Leader;
         if leads(&status.borrow()) {
-            return Ok(None);
+            return Ok(Route::Here(request));
         }
-        if metadata.contains_key(FORWARDED) {
+        if request.metadata().contains_key(FORWARDED) {
             // Other controllers can learn of a new leader shortly before it publishes its own state.
             let elected = tokio::time::timeout(ELECTION_WAIT, status.wait_for(leads)).await;
-            return if matches!(elected, Ok(Ok(_))) { Ok(None) } else { Err(no_leader()) };
+            return if matches!(elected, Ok(Ok(_))) { Ok(Route::Here(request)) } else { Err(no_leader()) };
         }
         let leader = status.borrow().leader;
         let leader = leader.filter(|leader| *leader != self.shared.peers.node_id()).ok_or_else(no_leader)?;
         let channel = self.channel(leader)?;
-        let timeout =
-            extensions.get::<RequestDeadline>().map_or(PROPOSE_TIMEOUT, |deadline| deadline.remaining());
-        let mut forwarded = Request::new(());
+        let timeout = request
+            .extensions()
+            .get::<RequestDeadline>()
+            .map_or(PROPOSE_TIMEOUT, |deadline| deadline.remaining());
+        let mut forwarded = Request::new(request.into_inner());
         // A cluster id consists of visible ASCII characters, so it is a valid value.
         let cluster = MetadataValue::try_from(ours.unwrap_or_default());
         forwarded.metadata_mut().insert(FORWARDED, cluster.unwrap_or(MetadataValue::from_static("")));
         forwarded.set_timeout(timeout);
-        Ok(Some((leader, channel, forwarded.into_parts().0)))
+        Ok(Route::There(leader, channel, forwarded))
     }
 
     /// Allows that a forwarded call is forwarded once more. Used when this controller led at first and has
@@ -125,22 +108,11 @@ impl Router {
     /// Callers repeat a call after `CONTROLLER_NOT_AVAILABLE`, even one that must not be executed twice. So
     /// this returns `CONTROLLER_NOT_AVAILABLE` only if the call was never sent, or if the leader itself
     /// answered with it.
-    pub async fn answer<T: Send>(
+    pub async fn answer<T>(
         &self,
         leader: NodeId,
-        call: impl Future<Output = Result<Response<T>, Status>> + Send,
+        call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<Response<T>, Status> {
-        let mut message = None;
-        self.while_leading(leader, pin!(call.map_ok(|answer| message = Some(answer.into_inner())))).await?;
-        Ok(Response::new(message.expect("the call has succeeded")))
-    }
-
-    /// The part of [`answer`](Self::answer) that is the same for all methods.
-    async fn while_leading(
-        &self,
-        leader: NodeId,
-        call: Pin<&mut (dyn Future<Output = Result<(), Status>> + Send + '_)>,
-    ) -> Result<(), Status> {
         let mut status = self.shared.quorum.status();
         let answer = tokio::select! {
             answer = call => answer,
@@ -151,9 +123,9 @@ impl Router {
         };
         let shared = &self.shared;
         match answer {
-            Ok(()) => {
+            Ok(response) => {
                 shared.failures.store(0, Ordering::Relaxed);
-                Ok(())
+                Ok(Response::new(response.into_inner()))
             }
             Err(status) => {
                 let failure = CallFailure::from(&status);

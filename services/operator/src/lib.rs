@@ -24,4 +24,4 @@ pub mod user;
 
 pub use context::{Context, Listing, ReconcileError, ReconcileIntervals};
 pub use lease::LeaseConfig;
-pub use operator::{Kubernetes, Operator, OperatorConfig, OperatorError, Scope, serve};
+pub use operator::{Kubernetes, Operator, OperatorConfig, OperatorError, Scope};

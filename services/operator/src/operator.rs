@@ -7,7 +7,6 @@ use crate::metrics::Metrics;
 use crate::thalweg::{Connect, SdkConnect};
 use crate::{cluster, topic, user};
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::ListParams;
@@ -134,15 +133,6 @@ impl Operator<SdkConnect> {
     }
 }
 
-/// Runs an operator that reaches Thalweg clusters with the SDK, until the shutdown.
-// Not generic, so that the operator is compiled in this crate and not in its caller's.
-pub fn serve(
-    operator: Operator<SdkConnect>,
-    shutdown: Shutdown,
-) -> BoxFuture<'static, Result<(), OperatorError>> {
-    operator.run(shutdown)
-}
-
 impl<C: Connect> Operator<C> {
     /// An operator that reaches Thalweg clusters through `connect`.
     pub fn with(config: OperatorConfig, kubernetes: Kubernetes, connect: C) -> Operator<C> {
@@ -168,38 +158,36 @@ impl<C: Connect> Operator<C> {
     }
 
     /// Runs until the shutdown.
-    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), OperatorError>> {
-        Box::pin(async move {
-            let Some(lease) = self.config.lease.clone() else {
-                return self.act(shutdown, Shutdown::new()).await;
-            };
-            let name = format!("{}/{}", lease.namespace, lease.name);
-            let mut election = Election::new(self.client.clone(), lease).report_to(self.works.clone());
-            tracing::info!(lease = name, identity = self.config.identity, "waiting for the lease");
-            if !election.acquire(&shutdown).await {
-                return Ok(());
+    pub async fn run(self, shutdown: Shutdown) -> Result<(), OperatorError> {
+        let Some(lease) = self.config.lease.clone() else {
+            return self.act(shutdown, Shutdown::new()).await;
+        };
+        let name = format!("{}/{}", lease.namespace, lease.name);
+        let mut election = Election::new(self.client.clone(), lease).report_to(self.works.clone());
+        tracing::info!(lease = name, identity = self.config.identity, "waiting for the lease");
+        if !election.acquire(&shutdown).await {
+            return Ok(());
+        }
+        // The lease is released only after all work has ended, and all work ends when the lease is lost.
+        let acting = shutdown.child();
+        let (stopped, lost) = (Shutdown::new(), Shutdown::new());
+        let (metrics, act) = (Arc::clone(&self.metrics), self.act(acting.clone(), lost.clone()));
+        let keep = async {
+            let kept = election.keep(&stopped).await;
+            if !kept {
+                lost.trigger();
             }
-            // The lease is released only after all work has ended, and all work ends when the lease is lost.
-            let acting = shutdown.child();
-            let (stopped, lost) = (Shutdown::new(), Shutdown::new());
-            let (metrics, act) = (Arc::clone(&self.metrics), self.act(acting.clone(), lost.clone()));
-            let keep = async {
-                let kept = election.keep(&stopped).await;
-                if !kept {
-                    lost.trigger();
-                }
-                acting.trigger();
-                kept
-            };
-            let act = async {
-                let outcome = act.await;
-                stopped.trigger();
-                outcome
-            };
-            let (outcome, kept) = tokio::join!(act, keep);
-            metrics.leads(false);
-            if kept { outcome } else { Err(OperatorError::LeaseLost(name)) }
-        })
+            acting.trigger();
+            kept
+        };
+        let act = async {
+            let outcome = act.await;
+            stopped.trigger();
+            outcome
+        };
+        let (outcome, kept) = tokio::join!(act, keep);
+        metrics.leads(false);
+        if kept { outcome } else { Err(OperatorError::LeaseLost(name)) }
     }
 
     /// Reconciles until the shutdown, then finishes running reconciliations. Ends at once if the lease is

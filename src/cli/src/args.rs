@@ -3,12 +3,14 @@
 
 mod access;
 mod admin;
+pub mod bench;
 mod cleaner;
 mod connection_limits;
 mod group_config;
 mod groups;
 mod operator;
 mod profile;
+pub mod records;
 mod servers;
 mod tls;
 mod transaction_config;
@@ -31,15 +33,15 @@ pub use transactions::{AbortArgs, TransactionArgs, TransactionCommand, Transacti
 pub use users::{LoginArgs, PasswordArgs, UserArgs, UserCommand};
 
 use crate::commands::health::HealthArgs;
+use crate::global::Global;
+use crate::time::Moment;
+use crate::values::key_value;
+use bench::BenchArgs;
 use clap::builder::FalseyValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
+use records::{ConsumeArgs, CopyArgs, ProduceArgs, start_offset};
 use std::path::PathBuf;
-use thalweg_cli_base::args::bench::BenchArgs;
-use thalweg_cli_base::args::records::{ConsumeArgs, CopyArgs, ProduceArgs, start_offset};
-use thalweg_cli_base::global::Global;
-use thalweg_cli_base::time::Moment;
-use thalweg_cli_base::values::key_value;
 
 /// A message service for the cloud: Kafka's partitioned and replicated log, with a gRPC API
 #[derive(Debug, Parser)]
@@ -342,6 +344,35 @@ mod tests {
     #[test]
     fn clap_accepts_the_definitions() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn help_lists_the_flags_for_the_connection_last() {
+        fn check(command: &mut clap::Command) {
+            let help = command.render_help().to_string();
+            let (own, connection) = help.split_once("\nConnection and TLS:\n").expect(&help);
+            // Examples follow the last heading.
+            let connection = connection.split("\nExample").next().unwrap();
+            let flags = |text: &str| -> Vec<String> {
+                let lines = text.lines().filter_map(|line| line.strip_prefix("      --"));
+                lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
+            };
+            let expected = [
+                "bootstrap",
+                "tls-ca-file",
+                "tls-cert-file",
+                "tls-key-file",
+                "tls-reload-interval",
+                "token-file",
+                "profile",
+            ];
+            assert_eq!(flags(connection), expected, "{help}");
+            assert!(!flags(own).iter().any(|flag| expected.contains(&flag.as_str())), "{help}");
+            command.get_subcommands_mut().filter(|command| command.get_name() != "help").for_each(check);
+        }
+        let mut command = Cli::command();
+        command.build();
+        check(&mut command);
     }
 
     /// Every flag must have an environment variable.

@@ -4,22 +4,42 @@
 #![forbid(unsafe_code)]
 
 mod args;
+mod callers_span;
 mod commands;
+mod connect;
+mod error;
+mod exported;
+mod format;
+mod global;
+mod json;
+mod leader;
+mod lines;
+mod logins;
+mod output;
+mod profiles;
 #[cfg(test)]
 mod reference;
 #[cfg(test)]
 mod released;
 mod settings;
+mod signals;
+mod time;
+mod values;
 
+use args::records::start_flags;
 use args::{Cli, Command};
 use clap::FromArgMatches;
+use error::CliError;
 use settings::ParseError;
 use std::process::ExitCode;
-use thalweg_cli_base::args::records::start_flags;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_records as records;
 use thalweg_runtime::Telemetry;
 use thalweg_runtime::telemetry::ServiceInfo;
+
+/// Whether this is the quickly compiled build of `cargo run`, and not that of `--release`.
+const IS_UNOPTIMISED: bool = cfg!(debug_assertions);
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Runs the program with the arguments of the process. Exit codes: 0 success, 1 failed or refused, 2 wrong
 /// usage.
@@ -66,14 +86,14 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Coordinator(args) => commands::serve::coordinator(&global, args).await,
         Command::Operator(args) => commands::serve::operator(&global, args).await,
         Command::Topic(args) => commands::topic::run(&global, args).await,
-        Command::Produce(args) => traced("thalweg-produce", records::produce(&global, args)).await,
-        Command::Consume(args) => traced("thalweg-consume", records::consume(&global, *args)).await,
+        Command::Produce(args) => traced("thalweg-produce", commands::produce::run(&global, args)).await,
+        Command::Consume(args) => traced("thalweg-consume", commands::consume::run(&global, *args)).await,
         Command::Group(args) => commands::group::run(&global, args).await,
         Command::Transaction(args) => commands::transaction::run(&global, args).await,
         Command::Log(args) => commands::log::run(&global, args),
         Command::Cluster(args) => commands::cluster::run(&global, args).await,
         Command::Health(args) => commands::health::run(&global, args).await,
-        Command::Bench(args) => traced("thalweg-bench", records::bench(&global, args)).await,
+        Command::Bench(args) => traced("thalweg-bench", commands::bench::run(&global, args)).await,
         Command::Cert(args) => commands::cert::run(&global, args.command),
         Command::Profile(args) => commands::profile::run(&global, args),
         Command::Token(args) => commands::access::token(&global, args).await,

@@ -4,9 +4,9 @@
 //! writes the pages.
 
 use crate::args::Cli;
+use crate::global::TLS_FILES;
 use clap::{Arg, Command, CommandFactory};
 use std::fmt::Write;
-use thalweg_cli_base::global::TLS_FILES;
 use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES, reference};
 

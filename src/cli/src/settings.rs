@@ -2,12 +2,12 @@
 //! default.
 
 use crate::args::{Cli, SETTINGS_FILE, WITH_SETTINGS_FILE};
+use crate::error::CliError;
+use crate::global::TLS_FILES;
+use crate::profiles::Profiles;
 use clap::{Arg, ArgMatches, Command, CommandFactory};
 use std::ffi::OsString;
 use std::path::PathBuf;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::TLS_FILES;
-use thalweg_cli_base::profiles::Profiles;
 use thalweg_runtime::config::ConfigFile;
 
 /// Arguments that a settings file cannot contain.

@@ -20,6 +20,7 @@ pub mod replication;
 pub mod time;
 pub mod topic_changes;
 pub mod transaction;
+pub mod units;
 
 pub use error::{ErrorCode, Retriable};
 pub use ids::{

@@ -1,22 +1,16 @@
 //! Kafka's text form of a 128-bit id: 22 characters of URL-safe base64 without padding.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::fmt;
 use std::str::FromStr;
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-/// 16 bytes are 128 bits: 21 full characters, and one character with the last two bits.
+/// The length of an id as text.
 const TEXT_LEN: usize = 22;
 
 /// Encodes an id.
 pub fn encode(id: &[u8; 16]) -> String {
-    // Four zero bits after the id fill the last character.
-    let bits = u128::from_be_bytes(*id);
-    let digit = |i: usize| {
-        let shift = 122 - 6 * i as i32;
-        let six = if shift >= 0 { bits >> shift } else { bits << -shift };
-        char::from(ALPHABET[(six & 63) as usize])
-    };
-    (0..TEXT_LEN).map(digit).collect()
+    URL_SAFE_NO_PAD.encode(id)
 }
 
 /// Decodes an id. `None` if the text is malformed or has additional bits.
@@ -24,19 +18,7 @@ pub fn decode(text: &str) -> Option<[u8; 16]> {
     if text.len() != TEXT_LEN {
         return None;
     }
-    let mut bits = 0u128;
-    for (i, c) in text.bytes().enumerate() {
-        let six = ALPHABET.iter().position(|known| *known == c)? as u128;
-        if i == TEXT_LEN - 1 {
-            if six & 0b1111 != 0 {
-                return None;
-            }
-            bits = bits << 2 | six >> 4;
-        } else {
-            bits = bits << 6 | six;
-        }
-    }
-    Some(bits.to_be_bytes())
+    URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()
 }
 
 /// The permanent id of a data directory. It identifies the directory even if it is mounted elsewhere.

@@ -3,7 +3,6 @@
 use crate::fetch;
 use crate::jwt::{Identity, Keys, TokenError};
 use arc_swap::ArcSwap;
-use futures_util::future::BoxFuture;
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use std::collections::HashMap;
@@ -117,12 +116,10 @@ impl Provider {
         Ok(verified)
     }
 
-    #[inline] // Runs for each call, so it is compiled in the broker (ADR 24).
     fn remembered(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Identity>> {
         self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[inline] // Runs for each call, so it is compiled in the broker (ADR 24).
     fn recall(&self, hash: &[u8; 32]) -> Option<Identity> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs();
         self.remembered().get(hash).filter(|identity| identity.expires_at > now).cloned()
@@ -157,31 +154,25 @@ impl Provider {
 
     /// Fetches the keys, unless another call has done so since `before`, or an attempt was made a short time
     /// ago.
-    // Returns a box, so that the HTTP client is compiled here and not in the broker (ADR 24).
-    fn fetch_keys<'a>(&'a self, before: &'a Arc<Keys>) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let mut fetched = self.fetched.lock().await;
-            let is_too_soon = fetched.tried_at.is_some_and(|at| at.elapsed() < self.pause);
-            if is_too_soon || !Arc::ptr_eq(before, &self.keys.load()) {
-                return;
+    async fn fetch_keys(&self, before: &Arc<Keys>) {
+        let mut fetched = self.fetched.lock().await;
+        let is_too_soon = fetched.tried_at.is_some_and(|at| at.elapsed() < self.pause);
+        if is_too_soon || !Arc::ptr_eq(before, &self.keys.load()) {
+            return;
+        }
+        fetched.tried_at = Some(Instant::now());
+        let keys = match timeout(FETCH_TIMEOUT, self.fetch()).await {
+            Ok(Ok(keys)) => keys,
+            Ok(Err(error)) => return tracing::warn!(%error, "the keys for tokens cannot be fetched"),
+            Err(_) => {
+                return tracing::warn!(issuer = self.config.issuer, "the issuer of tokens does not answer");
             }
-            fetched.tried_at = Some(Instant::now());
-            let keys = match timeout(FETCH_TIMEOUT, self.fetch()).await {
-                Ok(Ok(keys)) => keys,
-                Ok(Err(error)) => return tracing::warn!(%error, "the keys for tokens cannot be fetched"),
-                Err(_) => {
-                    return tracing::warn!(
-                        issuer = self.config.issuer,
-                        "the issuer of tokens does not answer"
-                    );
-                }
-            };
-            fetched.succeeded_at = Some(Instant::now());
-            self.keys.store(Arc::new(keys));
-            // A key may be gone because it was stolen. This comes second, so that no token of the old keys is
-            // added later.
-            self.remembered().clear();
-        })
+        };
+        fetched.succeeded_at = Some(Instant::now());
+        self.keys.store(Arc::new(keys));
+        // A key may be gone because it was stolen. This comes second, so that no token of the old keys is
+        // added later.
+        self.remembered().clear();
     }
 
     async fn fetch(&self) -> Result<Keys, ProviderError> {

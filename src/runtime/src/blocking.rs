@@ -1,9 +1,8 @@
 //! Runs blocking work on the runtime's blocking threads. In a simulation, which has only one thread, the work
 //! runs in place.
 
-use std::any::Any;
 use std::cell::Cell;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 
 thread_local! {
     static INLINE: Cell<bool> = const { Cell::new(false) };
@@ -27,13 +26,7 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     if is_inline() {
         return Ok(work());
     }
-    let result = spawn(Box::new(|| Box::new(work()))).await?;
-    Ok(*result.downcast().expect("the result has the type that `work` returns"))
-}
-
-/// Starts work of any type, so that tokio's code for a task is compiled once and not for each caller.
-fn spawn(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(work).await
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Parses settings: values with units, addresses, and the settings file.
+//! Parses settings: addresses and the settings file.
 
 mod file;
 mod values;
 
 pub use file::{ConfigFile, ConfigFileError, MAX_CONFIG_FILE_BYTES};
-pub use values::{HostPort, MAX_HOST_PORTS, ParseError, parse_bytes, parse_duration, parse_host_ports};
+pub use values::{HostPort, MAX_HOST_PORTS, ParseError, parse_host_ports};

@@ -4,15 +4,16 @@
 use crate::coalesce_writes::WriteCoalescer;
 use crate::net::{BoxedIo, Io};
 use crate::server::config::MAX_WINDOW;
+use hyper_util::rt::TokioIo;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_channel::{ByteStream, ChannelConnector, Opening};
 use thalweg_tls::Tls;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tower::util::BoxService;
 
 /// The idle time after which a connection is probed.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -90,24 +91,34 @@ impl Dialer {
         endpoint: Endpoint,
         address: &str,
     ) -> Result<Channel, tonic::transport::Error> {
-        self.connector_to(address, CONNECT_TIMEOUT).connect(endpoint).await
+        endpoint.connect_with_connector(self.connector_to(address, CONNECT_TIMEOUT)).await
     }
 
     /// A connection to `address` with the settings of `endpoint`. It opens at its first use, within
     /// `timeout`, and opens again after a failure.
     pub fn connect_lazy(&self, endpoint: Endpoint, address: &str, timeout: Duration) -> Channel {
-        self.connector_to(address, timeout).connect_lazy(&endpoint)
+        endpoint.connect_with_connector_lazy(self.connector_to(address, timeout))
     }
 
-    fn connector_to(&self, address: &str, timeout: Duration) -> ChannelConnector {
-        let connect = Arc::clone(&self.connect);
-        let open = Box::new(move |address: Arc<str>| -> Opening {
-            let connecting = connect(address.to_string());
-            Box::pin(
-                async move { Ok(Box::new(WriteCoalescer::new(connecting.await?)) as Box<dyn ByteStream>) },
-            )
-        });
-        ChannelConnector { address: address.into(), timeout, open }
+    /// The connector that tonic needs. It uses the address as text, because a URI may change its spelling.
+    fn connector_to(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> BoxService<Uri, TokioIo<WriteCoalescer<BoxedIo>>, io::Error> {
+        let (connect, address) = (Arc::clone(&self.connect), address.to_owned());
+        BoxService::new(tower::service_fn(move |_: Uri| {
+            let (connecting, address) = (connect(address.clone()), address.clone());
+            async move {
+                // tonic's own timeout applies only to its own TCP connector.
+                match tokio::time::timeout(timeout, connecting).await {
+                    Ok(io) => io.map(|io| TokioIo::new(WriteCoalescer::new(io))),
+                    Err(_) => {
+                        Err(io::Error::new(io::ErrorKind::TimedOut, format!("{address} did not answer")))
+                    }
+                }
+            }
+        }))
     }
 
     /// Like [`Dialer::channel`], for streams that limit their data with their own credits. The connection has

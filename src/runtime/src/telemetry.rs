@@ -20,7 +20,6 @@ mod metrics;
 mod otlp_exporter;
 mod outage_log;
 mod queue;
-#[cfg(any(test, feature = "otlp-receiver"))]
 pub mod receiver;
 mod retry;
 pub mod settings;
@@ -72,7 +71,6 @@ pub struct Telemetry {
 impl Telemetry {
     /// Sets up a server's log, and the exports that the environment asks for. Call it once in a process,
     /// inside a tokio runtime. `format` and `filter` work as in [`init_logging`].
-    #[inline] // Compiled in the binary (ADR 24).
     pub fn of_server(
         about: ServiceInfo,
         format: LogFormat,
@@ -89,7 +87,6 @@ impl Telemetry {
 
     /// Sets up the export of spans for a command that ends by itself, if the environment asks for it. Such a
     /// command has no log. Only problems with telemetry are written to stderr.
-    #[inline] // Compiled in the binary (ADR 24).
     pub fn of_command(about: ServiceInfo) -> Telemetry {
         let (mut settings, warnings) = Settings::read(about.service, &environment);
         (settings.metrics, settings.logs) = (None, None);
@@ -120,7 +117,6 @@ fn environment(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-#[inline] // Compiled in the binary (ADR 24).
 fn begin(
     settings: &Settings,
     about: ServiceInfo,

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use crate::TlsError;
 use crate::load::{Files, Loaded};
 
-/// How often the files are checked for changes.
+/// How often the files are checked for changes by default.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Certificates for encrypted connections. They are read from files in PEM format.
@@ -33,6 +33,8 @@ struct Inner {
 /// The last check of the files.
 struct Checked {
     at: Instant,
+    /// The time until the next check.
+    interval: Duration,
     /// Of the files in use.
     hash: u64,
     /// Of newer files that cannot be used, so that this is logged once.
@@ -82,8 +84,20 @@ impl Tls {
         self
     }
 
+    /// Sets how often new connections look for replaced files, for all clones too. The default is 10 seconds.
+    #[must_use]
+    pub fn reload_interval(self, interval: Duration) -> Tls {
+        self.inner.checked().interval = interval;
+        self
+    }
+
     fn load(files: Files) -> Result<Tls, TlsError> {
-        let checked = Mutex::new(Checked { at: Instant::now(), hash: files.hash(), refused: None });
+        let checked = Mutex::new(Checked {
+            at: Instant::now(),
+            interval: CHECK_INTERVAL,
+            hash: files.hash(),
+            refused: None,
+        });
         let loaded = ArcSwap::from_pointee(files.load()?);
         Ok(Tls { inner: Arc::new(Inner { files, loaded, checked }), allows_plaintext: false })
     }
@@ -114,7 +128,7 @@ impl Tls {
         self.inner.check();
     }
 
-    /// Reads the files again if 10 seconds have passed. New connections do this, too.
+    /// Reads the files again if the [`reload_interval`](Self::reload_interval) has passed. New connections do this, too.
     pub fn check_files(&self) {
         if self.inner.is_check_due() {
             self.inner.check();
@@ -130,7 +144,7 @@ impl Inner {
     /// Returns true to one caller in each interval.
     fn is_check_due(&self) -> bool {
         let mut checked = self.checked();
-        let is_due = checked.at.elapsed() >= CHECK_INTERVAL;
+        let is_due = checked.at.elapsed() >= checked.interval;
         if is_due {
             checked.at = Instant::now();
         }

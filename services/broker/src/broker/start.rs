@@ -262,7 +262,6 @@ fn new_node(
 }
 
 /// Starts the background tasks that seldom run, or that leave their work to plain functions.
-#[inline] // Compiled in the binary (ADR 24).
 fn spawn_tasks(
     supervisor: &Supervisor,
     node: &Arc<Node>,

@@ -187,7 +187,6 @@ impl Reporter {
         }
     }
 
-    #[inline] // Compiled in the binary (ADR 24).
     fn update_set_aside_problems(&mut self, set_aside: &[SetAside]) {
         let mut told: BTreeMap<String, (String, Vec<String>)> = BTreeMap::new();
         for one in set_aside {

@@ -6,7 +6,6 @@ use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::problems;
 use crate::stopping::Stopping;
-use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,43 +172,39 @@ struct MetadataWatch {
 }
 
 impl MetadataWatch {
-    // Returns a box, so that it is optimised: it runs for each client after each change (ADR 24).
-    fn next(&mut self) -> BoxFuture<'_, Option<Result<v1::WatchMetadataResponse, ApiError>>> {
-        Box::pin(async move {
-            if self.done {
-                return None;
-            }
-            loop {
-                if self.last.is_some() {
-                    tokio::select! {
-                        changed = self.versions.changed() => changed.ok()?,
-                        () = self.stopping.wait() => {
-                            self.done = true;
-                            return Some(Err(errors::shutting_down()));
-                        }
-                    }
-                }
-                let image = self.node.engine.metadata.snapshot();
-                if self.seen.as_ref().is_some_and(|seen| is_unchanged(seen, &image, &self.topics)) {
-                    continue;
-                }
-                let now = match metadata(&self.node, &image, &self.topics) {
-                    Ok(now) => now,
-                    Err(error) => {
+    async fn next(&mut self) -> Option<Result<v1::WatchMetadataResponse, ApiError>> {
+        if self.done {
+            return None;
+        }
+        loop {
+            if self.last.is_some() {
+                tokio::select! {
+                    changed = self.versions.changed() => changed.ok()?,
+                    () = self.stopping.wait() => {
                         self.done = true;
-                        return Some(Err(error));
+                        return Some(Err(errors::shutting_down()));
                     }
-                };
-                self.seen = Some(image);
-                // Skip changes that do not concern the brokers or the watched topics.
-                let same =
-                    |last: &v1::MetadataResponse| last.brokers == now.brokers && last.topics == now.topics;
-                if !self.last.as_ref().is_some_and(same) {
-                    self.last = Some(now.clone());
-                    return Some(Ok(v1::WatchMetadataResponse { metadata: Some(now) }));
                 }
             }
-        })
+            let image = self.node.engine.metadata.snapshot();
+            if self.seen.as_ref().is_some_and(|seen| is_unchanged(seen, &image, &self.topics)) {
+                continue;
+            }
+            let now = match metadata(&self.node, &image, &self.topics) {
+                Ok(now) => now,
+                Err(error) => {
+                    self.done = true;
+                    return Some(Err(error));
+                }
+            };
+            self.seen = Some(image);
+            // Skip changes that do not concern the brokers or the watched topics.
+            let same = |last: &v1::MetadataResponse| last.brokers == now.brokers && last.topics == now.topics;
+            if !self.last.as_ref().is_some_and(same) {
+                self.last = Some(now.clone());
+                return Some(Ok(v1::WatchMetadataResponse { metadata: Some(now) }));
+            }
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! `GroupLogService`: lets coordinators append to the partitions of `__consumer_offsets` and
 //! `__transaction_state`.
 
-use super::delegate::delegate;
 use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use crate::byte_budget::ByteBudget;
@@ -34,20 +33,14 @@ pub fn service(
     })
 }
 
-impl GroupLog {
+#[tonic::async_trait]
+impl GroupLogService for GroupLog {
+    type AppendStream = MessageStream<internal::AppendResponse>;
+
     async fn append(
         &self,
         request: Request<Streaming<internal::AppendRequest>>,
     ) -> Result<Response<MessageStream<internal::AppendResponse>>, Status> {
         Ok(Response::new(group_log::serve(Arc::clone(&self.0), Box::pin(request.into_inner()))))
-    }
-}
-
-impl GroupLogService for GroupLog {
-    type AppendStream = MessageStream<internal::AppendResponse>;
-
-    delegate! {
-        GroupLog:
-        append(Streaming<internal::AppendRequest>) -> MessageStream<internal::AppendResponse>;
     }
 }

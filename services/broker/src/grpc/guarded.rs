@@ -4,7 +4,6 @@ use super::access::AccessHandler;
 use super::admin::Admin;
 use super::cluster::Cluster;
 use super::consumer::Consumer;
-use super::delegate::delegate;
 use super::group::Group;
 use super::producer::Producer;
 use super::transaction::Transaction;
@@ -47,29 +46,38 @@ impl<T> Guarded<T> {
     }
 }
 
-/// Checks one call: the request, then the answer.
-macro_rules! checked {
-    ($self:ident.$method:ident($request:ident)) => {
-        async move {
-            let access = $self.access($request.extensions())?;
-            let asked = $request.get_ref();
-            asked.check(&access)?;
-            let change =
-                if asked.is_change() { access.begin_change(stringify!($method), asked) } else { None };
-            let outcome = $self.inner.$method($request).await;
-            if let Some(change) = change {
-                change.end(outcome.as_ref().map(|_| ()));
-            }
-            let mut answer = outcome?;
-            answer.get_mut().filter(&access)?;
-            Ok(answer)
+/// Implements a service for a [`Guarded`] handler. Each method in the `checked` list checks the request, calls
+/// the handler, and filters the answer. The items after the list become a part of the implementation as they
+/// are.
+macro_rules! guarded_service {
+    (impl $Service:ident for $Guarded:ty {
+        checked { $($method:ident($Request:ty) -> $Answer:ty;)+ }
+        $($other:tt)*
+    }) => {
+        #[tonic::async_trait]
+        impl $Service for $Guarded {
+            $(async fn $method(&self, request: Request<$Request>) -> Result<Response<$Answer>, Status> {
+                let access = self.access(request.extensions())?;
+                let asked = request.get_ref();
+                asked.check(&access)?;
+                let change =
+                    if asked.is_change() { access.begin_change(stringify!($method), asked) } else { None };
+                let outcome = self.inner.$method(request).await;
+                if let Some(change) = change {
+                    change.end(outcome.as_ref().map(|_| ()));
+                }
+                let mut answer = outcome?;
+                answer.get_mut().filter(&access)?;
+                Ok(answer)
+            })+
+
+            $($other)*
         }
     };
 }
 
-impl AccessService for Guarded<AccessHandler> {
-    delegate! {
-        Guarded<AccessHandler> => checked:
+guarded_service!(impl AccessService for Guarded<AccessHandler> {
+    checked {
         create_token(v1::CreateTokenRequest) -> v1::CreateTokenResponse;
         list_tokens(v1::ListTokensRequest) -> v1::ListTokensResponse;
         delete_token(v1::DeleteTokenRequest) -> v1::DeleteTokenResponse;
@@ -88,11 +96,10 @@ impl AccessService for Guarded<AccessHandler> {
         describe_caller(v1::DescribeCallerRequest) -> v1::DescribeCallerResponse;
         logout(v1::LogoutRequest) -> v1::LogoutResponse;
     }
-}
+});
 
-impl AdminService for Guarded<Admin> {
-    delegate! {
-        Guarded<Admin> => checked:
+guarded_service!(impl AdminService for Guarded<Admin> {
+    checked {
         create_topics(v1::CreateTopicsRequest) -> v1::CreateTopicsResponse;
         delete_topics(v1::DeleteTopicsRequest) -> v1::DeleteTopicsResponse;
         list_topics(v1::ListTopicsRequest) -> v1::ListTopicsResponse;
@@ -115,11 +122,10 @@ impl AdminService for Guarded<Admin> {
         describe_features(v1::DescribeFeaturesRequest) -> v1::DescribeFeaturesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
     }
-}
+});
 
-impl TransactionService for Guarded<Transaction> {
-    delegate! {
-        Guarded<Transaction> => checked:
+guarded_service!(impl TransactionService for Guarded<Transaction> {
+    checked {
         add_offsets(v1::AddOffsetsRequest) -> v1::AddOffsetsResponse;
         end_transaction(v1::EndTransactionRequest) -> v1::EndTransactionResponse;
         list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
@@ -127,24 +133,16 @@ impl TransactionService for Guarded<Transaction> {
         abort_transaction(v1::AbortTransactionRequest) -> v1::AbortTransactionResponse;
         describe_producers(v1::DescribeProducersRequest) -> v1::DescribeProducersResponse;
     }
-}
+});
 
-impl ClusterService for Guarded<Cluster> {
-    type WatchMetadataStream = MessageStream<v1::WatchMetadataResponse>;
-
-    delegate! {
-        Guarded<Cluster> => checked:
+guarded_service!(impl ClusterService for Guarded<Cluster> {
+    checked {
         describe_cluster(v1::DescribeClusterRequest) -> v1::DescribeClusterResponse;
         describe_broker(v1::DescribeBrokerRequest) -> v1::DescribeBrokerResponse;
     }
-    delegate! {
-        Guarded<Cluster>:
-        metadata(v1::MetadataRequest) -> v1::MetadataResponse;
-        watch_metadata(v1::WatchMetadataRequest) -> MessageStream<v1::WatchMetadataResponse>;
-    }
-}
 
-impl Guarded<Cluster> {
+    type WatchMetadataStream = MessageStream<v1::WatchMetadataResponse>;
+
     async fn metadata(
         &self,
         request: Request<v1::MetadataRequest>,
@@ -167,7 +165,7 @@ impl Guarded<Cluster> {
         let answers = self.inner.watch_metadata(request).await?;
         Ok(answers.map(|answers| visible_changes(answers, access, are_named)))
     }
-}
+});
 
 /// Removes from a metadata watch what the caller may not see.
 fn visible_changes(
@@ -193,21 +191,14 @@ fn visible_changes(
     }))
 }
 
-impl ProducerService for Guarded<Producer> {
-    type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
-
-    delegate! {
-        Guarded<Producer> => checked:
+guarded_service!(impl ProducerService for Guarded<Producer> {
+    checked {
         produce(v1::ProduceRequest) -> v1::ProduceResponse;
         init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
     }
-    delegate! {
-        Guarded<Producer>:
-        produce_stream(Streaming<v1::ProduceStreamRequest>) -> MessageStream<v1::ProduceStreamResponse>;
-    }
-}
 
-impl Guarded<Producer> {
+    type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
+
     /// The handler checks each request of the stream.
     async fn produce_stream(
         &self,
@@ -216,25 +207,17 @@ impl Guarded<Producer> {
         self.access(request.extensions())?;
         self.inner.produce_stream(request).await
     }
-}
+});
 
-impl ConsumerService for Guarded<Consumer> {
-    type FetchStreamStream = MessageStream<v1::FetchStreamResponse>;
-    type TailStream = MessageStream<v1::TailResponse>;
-
-    delegate! {
-        Guarded<Consumer> => checked:
+guarded_service!(impl ConsumerService for Guarded<Consumer> {
+    checked {
         fetch(v1::FetchRequest) -> v1::FetchResponse;
         list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     }
-    delegate! {
-        Guarded<Consumer>:
-        fetch_stream(Streaming<v1::FetchStreamRequest>) -> MessageStream<v1::FetchStreamResponse>;
-        tail(v1::TailRequest) -> MessageStream<v1::TailResponse>;
-    }
-}
 
-impl Guarded<Consumer> {
+    type FetchStreamStream = MessageStream<v1::FetchStreamResponse>;
+    type TailStream = MessageStream<v1::TailResponse>;
+
     /// The handler checks each partition that is assigned to the stream.
     async fn fetch_stream(
         &self,
@@ -251,13 +234,10 @@ impl Guarded<Consumer> {
         request.get_ref().check(&self.access(request.extensions())?)?;
         self.inner.tail(request).await
     }
-}
+});
 
-impl GroupService for Guarded<Group> {
-    type SubscribeStream = MessageStream<v1::SubscribeResponse>;
-
-    delegate! {
-        Guarded<Group> => checked:
+guarded_service!(impl GroupService for Guarded<Group> {
+    checked {
         join(v1::JoinRequest) -> v1::JoinResponse;
         poll(v1::PollRequest) -> v1::PollResponse;
         heartbeat(v1::HeartbeatRequest) -> v1::HeartbeatResponse;
@@ -270,13 +250,9 @@ impl GroupService for Guarded<Group> {
         delete_offsets(v1::DeleteOffsetsRequest) -> v1::DeleteOffsetsResponse;
         reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse;
     }
-    delegate! {
-        Guarded<Group>:
-        subscribe(Streaming<v1::SubscribeRequest>) -> MessageStream<v1::SubscribeResponse>;
-    }
-}
 
-impl Guarded<Group> {
+    type SubscribeStream = MessageStream<v1::SubscribeResponse>;
+
     /// The handler checks each command of the stream.
     async fn subscribe(
         &self,
@@ -285,4 +261,4 @@ impl Guarded<Group> {
         self.access(request.extensions())?;
         self.inner.subscribe(request).await
     }
-}
+});

@@ -2,7 +2,6 @@
 
 use super::access::change;
 use super::deadline;
-use super::delegate::delegate;
 use crate::access::{AccessControl, EndedChange, SecretHash, wrong_password};
 use crate::node::Node;
 use std::net::IpAddr;
@@ -149,7 +148,8 @@ fn user(principal_name: &str) -> Result<Principal, ApiError> {
     }
 }
 
-impl LoginHandler {
+#[tonic::async_trait]
+impl LoginService for LoginHandler {
     async fn login(&self, request: Request<v1::LoginRequest>) -> Result<Response<v1::LoginResponse>, Status> {
         let address = request.remote_addr().map(|address| address.ip());
         let until = self.0.until(deadline(&request));
@@ -174,13 +174,5 @@ impl LoginHandler {
         let user = user(&principal)?;
         self.replace_password(&user, address, (password, new_password), until).await?;
         Ok(Response::new(v1::ChangePasswordResponse {}))
-    }
-}
-
-impl LoginService for LoginHandler {
-    delegate! {
-        LoginHandler:
-        login(v1::LoginRequest) -> v1::LoginResponse;
-        change_password(v1::ChangePasswordRequest) -> v1::ChangePasswordResponse;
     }
 }

@@ -13,10 +13,11 @@ use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use thalweg_proto::codec::CallMessage;
+use thalweg_proto::scan;
 use thalweg_runtime::framing::PREFIX_BYTES;
 use tonic::body::Body;
 use tonic::{Code, Status};
+use tonic_prost::prost::Message;
 
 /// The buffer for a message of up to this many bytes is allocated as soon as the length is known.
 const MAX_INITIAL_BUFFER: usize = 2 * 1024 * 1024;
@@ -172,17 +173,23 @@ impl<T> Messages<T> {
     }
 }
 
-impl<T: CallMessage> Stream for Messages<T> {
+impl<T: Message + Default + 'static> Stream for Messages<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let bytes = ready!(self.poll_bytes(context));
-        let message = bytes.map(|bytes| bytes.and_then(T::read));
+        let message = bytes.map(|bytes| bytes.and_then(decode::<T>));
         if !matches!(message, Some(Ok(_))) {
             self.end();
         }
         Poll::Ready(message)
     }
+}
+
+/// Decodes a message, after a check of the number of repeated elements.
+fn decode<T: Message + Default + 'static>(bytes: Bytes) -> Result<T, Status> {
+    scan::check::<T>(&bytes)?;
+    T::decode(bytes).map_err(|error| Status::internal(error.to_string()))
 }
 
 #[cfg(test)]
@@ -192,7 +199,6 @@ mod tests {
     use http_body::Frame;
     use thalweg_core::ErrorCode;
     use thalweg_proto::{ApiError, v1};
-    use tonic_prost::prost::Message;
 
     const MAX_MESSAGE_BYTES: usize = 1 << 20;
 

@@ -14,12 +14,13 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_proto::codec::{CallMessage, Codec as ProtoCodec};
+use thalweg_proto::codec::Codec as ProtoCodec;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBody, SingleMessageCompressionOverride};
 use tonic::codegen::Service;
 use tonic::server::NamedService;
+use tonic_prost::prost::Message;
 
 /// The function that serves the method.
 type Serve = Arc<dyn Fn(Request<Body>) -> Response<Body> + Send + Sync>;
@@ -74,7 +75,7 @@ where
 /// Builds a response from these messages. They are encoded as the generated server would encode them.
 pub fn respond<M>(answers: impl Stream<Item = Result<M, Status>> + Send + 'static) -> Response<Body>
 where
-    M: CallMessage,
+    M: Message + Default + 'static,
 {
     let encoder = ProtoCodec::<M, M>::default().encoder();
     let compression = SingleMessageCompressionOverride::default();

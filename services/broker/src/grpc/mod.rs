@@ -5,7 +5,6 @@ mod access;
 mod admin;
 mod cluster;
 mod consumer;
-mod delegate;
 mod fetch_stream;
 mod group;
 mod group_log;

@@ -1,8 +1,4 @@
 //! Builds the servers of the public and the internal port from the services.
-//!
-//! A service is compiled with the function that adds it. The `#[inline]` functions are compiled in the
-//! binary, which the everyday build does not optimise (ADR 24). They add only services through which no
-//! records pass.
 
 use super::guarded::Guarded;
 use super::receive_budget::ReceiveBudget;
@@ -33,7 +29,6 @@ const FORWARDED_CALLS: u32 = 1 << 16;
 const FORWARDED_RESETS: usize = 4_096;
 
 /// The services of the public port, with health and reflection.
-#[inline]
 pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let max_message_bytes = node.config.limits.max_control_request_bytes();
     let budget = Arc::clone(&node.half_received);
@@ -82,7 +77,6 @@ impl Limits<'_> {
 
 /// The services of the internal port, with health: replication, the coordinators' writes, and calls that
 /// other brokers forward.
-#[inline]
 pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
     let budget = Arc::clone(&node.half_received_internal);
     let mut config = node.config.server.clone();
@@ -159,7 +153,6 @@ fn between_servers(builder: GrpcServerBuilder, node: &Arc<Node>, limits: Limits<
 }
 
 /// Adds the service for administration. Both ports have it.
-#[inline]
 fn administration(
     builder: GrpcServerBuilder,
     node: &Arc<Node>,

@@ -1,6 +1,5 @@
 //! `ReplicationService`: the calls that followers and other brokers make to this broker.
 
-use super::delegate::delegate;
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage};
 use crate::node::Node;
 use crate::problems;
@@ -58,6 +57,11 @@ impl ReplicationHandler {
         let listening = leader::listen(Arc::clone(engine), Arc::clone(&stream), inbound);
         leader::serve(Arc::clone(engine), stream, AbortOnDrop(tokio::spawn(listening)))
     }
+}
+
+#[tonic::async_trait]
+impl ReplicationService for ReplicationHandler {
+    type ReplicateStream = Messages;
 
     async fn replicate(
         &self,
@@ -81,17 +85,6 @@ impl ReplicationHandler {
     ) -> Result<tonic::Response<internal::ReadReplicaResponse>, Status> {
         let answer = repair::serve::read_replica(&self.0.engine, request.into_inner()).await?;
         Ok(tonic::Response::new(answer))
-    }
-}
-
-impl ReplicationService for ReplicationHandler {
-    type ReplicateStream = Messages;
-
-    delegate! {
-        ReplicationHandler:
-        replicate(Streaming<internal::ReplicateRequest>) -> Messages;
-        describe_problems(internal::DescribeProblemsRequest) -> internal::DescribeProblemsResponse;
-        read_replica(internal::ReadReplicaRequest) -> internal::ReadReplicaResponse;
     }
 }
 

@@ -1,7 +1,6 @@
 //! `TransactionMarkerService`: lets coordinators end transactions in the partitions that this broker leads.
 
 use super::deadline;
-use super::delegate::delegate;
 use crate::node::Node;
 use crate::transaction::markers;
 use std::sync::Arc;
@@ -11,19 +10,13 @@ use tonic::{Request, Response, Status};
 
 pub struct TransactionMarker(pub Arc<Node>);
 
-impl TransactionMarker {
+#[tonic::async_trait]
+impl TransactionMarkerService for TransactionMarker {
     async fn write_markers(
         &self,
         request: Request<internal::WriteMarkersRequest>,
     ) -> Result<Response<internal::WriteMarkersResponse>, Status> {
         let deadline = deadline(&request);
         Ok(Response::new(markers::write(&self.0, request.into_inner(), deadline).await?))
-    }
-}
-
-impl TransactionMarkerService for TransactionMarker {
-    delegate! {
-        TransactionMarker:
-        write_markers(internal::WriteMarkersRequest) -> internal::WriteMarkersResponse;
     }
 }

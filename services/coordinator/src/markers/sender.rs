@@ -6,7 +6,6 @@ use crate::mailboxes::Message;
 use crate::node::Node;
 use crate::transactions::TransactionCall;
 use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,45 +25,41 @@ const MAX_ORDERS_AT_ONCE: usize = 1024;
 type Answer = (u64, Result<Vec<Option<ErrorCode>>, ErrorCode>);
 
 /// Sends the markers of all shards until the shutdown.
-// Returns a box, so that it is optimised (ADR 24).
-pub fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrder>) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let intervals = &node.config.intervals;
-        let mut queues =
-            MarkerQueues::new(Pauses { first: intervals.retry_first, most: intervals.retry_most });
-        let mut metadata = node.metadata.watch();
-        let mut answers = FuturesUnordered::new();
-        let (mut taken, mut history) = (Vec::with_capacity(MAX_ORDERS_AT_ONCE), BatchHistory::default());
-        loop {
-            let is_owned = |shard, epoch| node.transactions.is_open(shard, epoch);
-            for request in queues.next_requests(node.now().mono, is_owned) {
-                answers.push(write(&node, request));
-            }
-            let wake = queues.next_wake().map(|at| node.started + at);
-            let receipts = tokio::select! {
-                () = node.shutdown.triggered() => return,
-                Some((number, answer)) = answers.next(), if !answers.is_empty() => {
-                    queues.answered(number, answer, node.now().mono)
-                }
-                count = orders.recv_many(&mut taken, MAX_ORDERS_AT_ONCE) => {
-                    if count == 0 {
-                        return;
-                    }
-                    // Other shards may be about to order markers too. They then go into the same requests.
-                    history.yield_if_busy().await;
-                    while taken.len() < MAX_ORDERS_AT_ONCE && let Ok(order) = orders.try_recv() {
-                        taken.push(order);
-                    }
-                    history.sent(taken.len());
-                    let (image, now) = (node.metadata.snapshot(), node.now().mono);
-                    taken.drain(..).flat_map(|order| queues.add(order, &image, now)).collect()
-                }
-                Ok(()) = metadata.changed() => queues.image_changed(&node.metadata.snapshot(), node.now().mono),
-                () = sleep_until(wake) => Vec::new(),
-            };
-            deliver(&node, receipts);
+pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrder>) {
+    let intervals = &node.config.intervals;
+    let mut queues = MarkerQueues::new(Pauses { first: intervals.retry_first, most: intervals.retry_most });
+    let mut metadata = node.metadata.watch();
+    let mut answers = FuturesUnordered::new();
+    let (mut taken, mut history) = (Vec::with_capacity(MAX_ORDERS_AT_ONCE), BatchHistory::default());
+    loop {
+        let is_owned = |shard, epoch| node.transactions.is_open(shard, epoch);
+        for request in queues.next_requests(node.now().mono, is_owned) {
+            answers.push(write(&node, request));
         }
-    })
+        let wake = queues.next_wake().map(|at| node.started + at);
+        let receipts = tokio::select! {
+            () = node.shutdown.triggered() => return,
+            Some((number, answer)) = answers.next(), if !answers.is_empty() => {
+                queues.answered(number, answer, node.now().mono)
+            }
+            count = orders.recv_many(&mut taken, MAX_ORDERS_AT_ONCE) => {
+                if count == 0 {
+                    return;
+                }
+                // Other shards may be about to order markers too. They then go into the same requests.
+                history.yield_if_busy().await;
+                while taken.len() < MAX_ORDERS_AT_ONCE && let Ok(order) = orders.try_recv() {
+                    taken.push(order);
+                }
+                history.sent(taken.len());
+                let (image, now) = (node.metadata.snapshot(), node.now().mono);
+                taken.drain(..).flat_map(|order| queues.add(order, &image, now)).collect()
+            }
+            Ok(()) = metadata.changed() => queues.image_changed(&node.metadata.snapshot(), node.now().mono),
+            () = sleep_until(wake) => Vec::new(),
+        };
+        deliver(&node, receipts);
+    }
 }
 
 /// Tells the shards what became of their markers.

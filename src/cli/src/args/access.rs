@@ -1,17 +1,17 @@
 //! Arguments of access control: the servers' flags, and the commands `token`, `acl`, `role` and `quota`.
 
+use crate::error::CliError;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
-use thalweg_cli_base::error::CliError;
 use thalweg_client::proto;
 use thalweg_core::access::{Operation, OperationError, Principal, ResourcePattern};
+use thalweg_core::units::{parse_bytes, parse_duration};
 use thalweg_oidc::{Provider, ProviderConfig};
 use thalweg_proto::access::rule_to_proto;
-use thalweg_runtime::config::{parse_bytes, parse_duration};
 
 /// The shortest administrator's token, in characters. Nobody should be able to guess it.
 const MIN_ADMIN_TOKEN: usize = 16;

@@ -1,8 +1,8 @@
 //! Arguments of the commands that administer a cluster: `cluster` and `broker list|drain|unregister`.
 
+use crate::values::millis;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
-use thalweg_cli_base::values::millis;
 use thalweg_controller::Voter;
 
 #[derive(Debug, Args)]

@@ -4,8 +4,8 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_broker::CleanerConfig;
 use thalweg_broker::config::DEFAULT_CLEANER_THREADS;
+use thalweg_core::units::{parse_bytes, parse_duration};
 use thalweg_log::DEFAULT_DEDUPE_BUFFER_BYTES;
-use thalweg_runtime::config::{parse_bytes, parse_duration};
 
 /// How a broker compacts logs.
 #[derive(Debug, Clone, Copy, Args)]

@@ -1,8 +1,8 @@
 //! Flags for the limits that apply to clients before a broker knows who they are.
 
 use clap::Args;
+use thalweg_core::units::parse_bytes;
 use thalweg_runtime::ServerConfig;
-use thalweg_runtime::config::parse_bytes;
 use thalweg_runtime::server::{
     DEFAULT_MAX_CONCURRENT_STREAMS, DEFAULT_MAX_CONNECTIONS_PER_ADDRESS, DEFAULT_MAX_HANDSHAKES_PER_ADDRESS,
     DEFAULT_MAX_HEADER_LIST_SIZE,

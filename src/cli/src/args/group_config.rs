@@ -1,11 +1,11 @@
 //! Flags with the limits of consumer groups, for all commands that run coordinators.
 
+use crate::error::CliError;
 use clap::Args;
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
 use thalweg_coordinator::GroupConfig;
 use thalweg_core::group::heartbeat::MAX_MEMBERS;
-use thalweg_runtime::config::parse_duration;
+use thalweg_core::units::parse_duration;
 
 /// Limits and timeouts of consumer groups.
 #[derive(Debug, Clone, Copy, Args)]

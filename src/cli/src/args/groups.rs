@@ -1,11 +1,11 @@
 //! Arguments of the `group` command.
 
+use crate::time::Moment;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use std::str::FromStr;
 use std::time::Duration;
-use thalweg_cli_base::time::Moment;
-use thalweg_runtime::config::parse_duration;
+use thalweg_core::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct GroupArgs {

@@ -8,16 +8,17 @@ use super::connection_limits::ConnectionLimitArgs;
 use super::group_config::GroupConfigArgs;
 use super::tls::TlsMode;
 use super::transaction_config::TransactionConfigArgs;
+use crate::global::OutputFormat;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_broker::config as broker;
-use thalweg_cli_base::global::OutputFormat;
 use thalweg_controller as controller;
 use thalweg_controller::Voter;
 use thalweg_core::TopicName;
-use thalweg_runtime::config::{HostPort, parse_bytes, parse_duration};
+use thalweg_core::units::{parse_bytes, parse_duration};
+use thalweg_runtime::config::HostPort;
 
 /// The commands that read a settings file.
 pub const WITH_SETTINGS_FILE: [&str; 5] = ["dev", "controller", "broker", "coordinator", "operator"];

@@ -1,10 +1,10 @@
 //! Flags with the limits of transactions, for all commands that run coordinators.
 
+use crate::error::CliError;
 use clap::Args;
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
 use thalweg_coordinator::TransactionConfig;
-use thalweg_runtime::config::parse_duration;
+use thalweg_core::units::parse_duration;
 
 /// Limits of transactions.
 #[derive(Debug, Clone, Copy, Args)]

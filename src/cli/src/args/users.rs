@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_core::access::Principal;
-use thalweg_runtime::config::parse_duration;
+use thalweg_core::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct UserArgs {

@@ -3,12 +3,12 @@
 use crate::args::{
     AclArgs, AclCommand, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers, TokenArgs, TokenCommand,
 };
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
+use crate::time::now;
 use serde_json::{Value, json};
-use thalweg_cli_base::connect::{connect, refused};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
-use thalweg_cli_base::time::now;
 use thalweg_client::{ClientError, proto};
 use thalweg_core::Timestamp;
 use thalweg_core::access::AccessRule;

@@ -2,13 +2,13 @@
 
 use super::cluster::damaged_replicas;
 use crate::args::BrokerCommand;
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::leader::change;
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use thalweg_cli_base::connect::{connect, refused};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::leader::change;
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, BrokerReport, ClientError, proto};
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::balance::StuckDrain;

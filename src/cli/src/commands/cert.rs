@@ -1,6 +1,9 @@
 //! `thalweg cert`: creates certificates for a cluster without a certificate authority of its own.
 
 use crate::args::{CertCommand, CertTarget};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -11,9 +14,6 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_tls::Tls;
 use thalweg_tls::tokio_rustls::rustls::RootCertStore;
 use thalweg_tls::tokio_rustls::rustls::pki_types::pem::PemObject;

@@ -5,13 +5,13 @@ mod set_aside;
 
 use super::broker::{known_json, state};
 use crate::args::{ClusterArgs, ClusterCommand};
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::leader::{change, have_leader};
+use crate::output::{print_json, print_line};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use thalweg_cli_base::connect::{connect, refused};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::leader::{change, have_leader};
-use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_client::{Admin, proto};
 
 /// How often the cluster's health is checked while waiting.

@@ -1,9 +1,9 @@
 //! `thalweg completions`.
 
 use crate::args::{Cli, CompletionsArgs};
+use crate::error::CliError;
 use clap::CommandFactory;
 use std::io::{self, Write};
-use thalweg_cli_base::error::CliError;
 
 /// Prints the completion script for a shell.
 pub fn run(args: &CompletionsArgs) -> Result<(), CliError> {

@@ -4,11 +4,11 @@ pub mod describe;
 mod offsets;
 
 use crate::args::{GroupArgs, GroupCommand, StateArg};
+use crate::connect::connect;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
-use thalweg_cli_base::connect::connect;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 

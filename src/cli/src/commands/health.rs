@@ -1,15 +1,15 @@
 //! `thalweg health`: calls the standard gRPC health service of one server, as the health check of a container
 //! does.
 
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line};
+use crate::values::millis;
 use clap::Args;
 use serde_json::json;
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line};
-use thalweg_cli_base::values::millis;
 use thalweg_runtime::Dialer;
 use thalweg_runtime::config::HostPort;
 use thalweg_tls::Tls;
@@ -116,7 +116,7 @@ fn to_loopback(listen: HostPort) -> HostPort {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_cli_base::global::TlsFileArgs;
+    use clap::Parser;
 
     #[test]
     fn unspecified_addresses_mean_this_machine() {
@@ -132,13 +132,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unreachable_server_is_an_error() {
-        let global = Global {
-            bootstrap: Vec::new(),
-            output: OutputFormat::Text,
-            tls: TlsFileArgs::default(),
-            token_file: None,
-            profile: None,
-        };
+        let global = crate::args::Cli::parse_from(["thalweg", "health"]).global;
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = HostPort { host: "127.0.0.1".to_owned(), port: listener.local_addr().unwrap().port() };
         // The server accepts the connection and never answers.

@@ -1,12 +1,12 @@
 //! `thalweg log dump`: prints log files, without a server.
 
 use crate::args::{LogArgs, LogCommand};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::json::{bytes_json, record_json};
 use serde_json::{Value, json};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_records::json::{bytes_json, record_json};
 use thalweg_core::batch::{BatchRef, RecordView, TimestampType};
 use thalweg_core::transaction::Outcome;
 use thalweg_log::dump::{self, BatchEntry, Entry, Report, Severity};

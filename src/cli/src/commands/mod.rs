@@ -1,14 +1,17 @@
-//! The commands that run servers and manage a cluster, one module each.
+//! The commands, one module each.
 
 pub mod access;
+pub mod bench;
 pub mod broker;
 pub mod cert;
 pub mod cluster;
 pub mod completions;
+pub mod consume;
 pub mod group;
 pub mod health;
 pub mod log;
 mod password;
+pub mod produce;
 pub mod profile;
 pub mod serve;
 pub mod topic;

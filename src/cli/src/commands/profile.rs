@@ -1,13 +1,13 @@
 //! `thalweg profile`: saved connections.
 
 use crate::args::{ProfileArgs, ProfileCommand};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line};
+use crate::profiles::Profiles;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line};
-use thalweg_cli_base::profiles::Profiles;
 
 /// Runs a subcommand.
 pub fn run(global: &Global, args: ProfileArgs) -> Result<(), CliError> {

@@ -14,13 +14,13 @@ pub use dev::run as dev;
 pub use operator::run as operator;
 
 use crate::args::{AccessArgs, ServerArgs, TlsMode};
+use crate::error::CliError;
+use crate::global::{OutputFormat, TlsFileArgs};
+use crate::output::print_line;
 use std::fmt::Display;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use thalweg_broker::StartError as BrokerStart;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{OutputFormat, TlsFileArgs};
-use thalweg_cli_base::output::print_line;
 use thalweg_controller::StartError as ControllerStart;
 use thalweg_coordinator::StartError as CoordinatorStart;
 use thalweg_runtime::config::HostPort;
@@ -61,6 +61,11 @@ impl Process {
         let about = ServiceInfo { service, version: env!("CARGO_PKG_VERSION") };
         let (telemetry, log) = Telemetry::of_server(about, format, level, &metrics)
             .map_err(|error| CliError::usage(format_args!("--log-level {level:?}: {error}")))?;
+        if crate::IS_UNOPTIMISED {
+            tracing::warn!(
+                "this build is not optimised; for production and benchmarks, build with --release"
+            );
+        }
         if let Err(error) = thalweg_runtime::process::raise_nofile_limit() {
             tracing::warn!(%error, "the limit of open files could not be raised");
         }

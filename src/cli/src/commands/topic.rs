@@ -1,18 +1,19 @@
 //! `thalweg topic`.
 
+mod copy;
 mod moves;
 mod trim;
 
 use crate::args::{TopicArgs, TopicCommand};
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::leader::change;
+use crate::output::{comma, print_json, print_line, print_lines};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
-use thalweg_cli_base::connect::{connect, refused};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::leader::change;
-use thalweg_cli_base::output::{comma, print_json, print_line, print_lines};
 use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
 use thalweg_core::config::{expand_unit, with_unit};
 use thalweg_core::{ErrorCode, PartitionId};
@@ -127,7 +128,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             }
         }
         TopicCommand::Trim(args) => trim::run(global, &admin, args).await,
-        TopicCommand::Copy(args) => thalweg_cli_records::copy(global, args).await,
+        TopicCommand::Copy(args) => copy::run(global, args).await,
         TopicCommand::Reassign { name, partitions, replicas, cancel, wait } => {
             let asked = moves::Reassign { name, partitions, replicas, cancel, wait };
             moves::reassign(global, &admin, asked).await

@@ -4,13 +4,13 @@ mod partitions;
 
 use super::group::describe::short;
 use crate::args::{AbortArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
+use crate::connect::connect;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
+use crate::time::now;
 use serde_json::{Value, json};
 use std::time::Duration;
-use thalweg_cli_base::connect::connect;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
-use thalweg_cli_base::time::now;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::{ErrorCode, Timestamp};
 

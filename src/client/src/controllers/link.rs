@@ -2,8 +2,6 @@
 //! failure to the next one.
 
 use super::addresses::Addresses;
-use futures_util::future::BoxFuture;
-use std::any::Any;
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
@@ -57,9 +55,6 @@ pub enum Repeat {
     /// Never. The caller must know the result of each attempt.
     Not,
 }
-
-/// An answer of any type.
-type AnyAnswer = Box<dyn Any + Send>;
 
 /// The controller that an attempt calls.
 #[derive(Debug, Clone)]
@@ -150,31 +145,6 @@ impl Controllers {
         T: Send + 'static,
         F: Future<Output = Result<T, Status>> + Send,
     {
-        let make = |target| -> BoxFuture<'_, Result<AnyAnswer, Status>> {
-            let answer = make(target);
-            Box::pin(async move { Ok(Box::new(answer.await?) as AnyAnswer) })
-        };
-        let answer = self.call_any(repeat, within, &make).await?;
-        Ok(*answer.downcast().expect("the answer has the type that `make` returned"))
-    }
-
-    /// Does the work of [`call`](Self::call), for answers of any type, so that the compiler translates it
-    /// only once.
-    fn call_any<'a>(
-        &'a self,
-        repeat: Repeat,
-        within: Duration,
-        make: &'a (dyn Fn(Target) -> BoxFuture<'a, Result<AnyAnswer, Status>> + Send + Sync),
-    ) -> BoxFuture<'a, Result<AnyAnswer, ApiError>> {
-        Box::pin(self.call_until_answered(repeat, within, make))
-    }
-
-    async fn call_until_answered<'a>(
-        &'a self,
-        repeat: Repeat,
-        within: Duration,
-        make: &'a (dyn Fn(Target) -> BoxFuture<'a, Result<AnyAnswer, Status>> + Send + Sync),
-    ) -> Result<AnyAnswer, ApiError> {
         let deadline = Instant::now() + within;
         let mut backoff = self.timing.backoff;
         let mut tried = 0;

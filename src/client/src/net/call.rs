@@ -5,8 +5,6 @@ use crate::client::Client;
 use crate::controllers::was_not_sent;
 use crate::error::{ClientError, describe, transient};
 use crate::trace::Traced;
-use futures_util::future::BoxFuture;
-use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +19,6 @@ const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 /// The time limit for one broker in [`Client::call_quick`]. A producer whose leader has failed waits for such
 /// a call, and the first broker that is asked may have failed too.
 const QUICK_ATTEMPT: Duration = Duration::from_secs(2);
-
-/// An answer of any type.
-type AnyAnswer = Box<dyn Any + Send>;
 
 impl Client {
     /// Calls brokers one after the other until one succeeds, one refuses for good, or `request_timeout`
@@ -84,36 +79,6 @@ impl Client {
         F: Fn(Traced) -> Fut + Send + Sync,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let call = |channel| -> BoxFuture<'_, Result<AnyAnswer, Status>> {
-            let answer = call(channel);
-            Box::pin(async move { Ok(Box::new(answer.await?.into_inner()) as AnyAnswer) })
-        };
-        let (answer, is_maybe_applied) = self.call_any(limit, most, &call).await;
-        *maybe_applied |= is_maybe_applied;
-        Ok(*answer?.downcast().expect("the answer has the type that `call` returned"))
-    }
-
-    /// Does the work of `call_each` for answers of any type, so that the compiler translates it only once.
-    fn call_any<'a>(
-        &'a self,
-        limit: Duration,
-        most: Duration,
-        call: &'a (dyn Fn(Traced) -> BoxFuture<'a, Result<AnyAnswer, Status>> + Send + Sync),
-    ) -> BoxFuture<'a, (Result<AnyAnswer, ClientError>, bool)> {
-        Box::pin(async move {
-            let mut maybe_applied = false;
-            let answer = self.call_until_answered(limit, most, &mut maybe_applied, call).await;
-            (answer, maybe_applied)
-        })
-    }
-
-    async fn call_until_answered<'a>(
-        &'a self,
-        limit: Duration,
-        most: Duration,
-        maybe_applied: &mut bool,
-        call: &'a (dyn Fn(Traced) -> BoxFuture<'a, Result<AnyAnswer, Status>> + Send + Sync),
-    ) -> Result<AnyAnswer, ClientError> {
         let config = self.config();
         let begun = Instant::now();
         let deadline = begun + limit;
@@ -143,7 +108,7 @@ impl Client {
                     }
                 };
                 let status = match outcome {
-                    Ok(answer) => return Ok(answer),
+                    Ok(answer) => return Ok(answer.into_inner()),
                     Err(status) => status,
                 };
                 match ApiError::from_status(&status) {

@@ -4,6 +4,7 @@
 use super::Token;
 use crate::{ClientConfig, ConfigError};
 use futures_util::future::{BoxFuture, Either};
+use hyper_util::rt::TokioIo;
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
@@ -11,7 +12,6 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use thalweg_channel::{ByteStream, ChannelConnector, Opening};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
@@ -114,28 +114,35 @@ impl Channels {
         if let Some(channel) = open.get(&(purpose, Arc::clone(endpoint))) {
             return Ok(channel.clone());
         }
-        let channel = self.connector_to(endpoint).connect_lazy(&self.endpoint(purpose, endpoint)?);
+        let channel = self.connect_lazy(&self.endpoint(purpose, endpoint)?, endpoint);
         open.insert((purpose, Arc::clone(endpoint)), channel.clone());
         Ok(channel)
     }
 
-    fn connector_to(&self, endpoint: &Arc<str>) -> ChannelConnector {
-        let (connector, tls) = (Arc::clone(&self.connector), self.config.tls.clone());
-        let open = Box::new(move |endpoint: Arc<str>| -> Opening {
-            let (connector, tls) = (Arc::clone(&connector), tls.clone());
-            Box::pin(async move {
-                let stream: Box<dyn ByteStream> = match tls {
-                    Some(tls) => Box::new(tls.connect(&endpoint, || connector.connect(&endpoint)).await?),
-                    None => Box::new(connector.connect(&endpoint).await?),
+    /// A channel with these settings that opens its connections with the client's connector.
+    fn connect_lazy(&self, settings: &Endpoint, endpoint: &Arc<str>) -> Channel {
+        let (connector, tls, endpoint) =
+            (Arc::clone(&self.connector), self.config.tls.clone(), Arc::clone(endpoint));
+        let timeout = self.config.connect_timeout.min(MAX_DIAL);
+        // Uses the endpoint as text, because a URI may change its spelling.
+        settings.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+            let (connector, tls, endpoint) = (Arc::clone(&connector), tls.clone(), Arc::clone(&endpoint));
+            async move {
+                let connect = || connector.connect(&endpoint);
+                let connecting = async {
+                    match tls {
+                        Some(tls) => tls.connect(&endpoint, connect).await.map(BoxedIo::new),
+                        None => connect().await,
+                    }
                 };
-                Ok(stream)
-            })
-        });
-        ChannelConnector {
-            address: Arc::clone(endpoint),
-            timeout: self.config.connect_timeout.min(MAX_DIAL),
-            open,
-        }
+                match tokio::time::timeout(timeout, connecting).await {
+                    Ok(io) => io.map(TokioIo::new),
+                    Err(_) => {
+                        Err(io::Error::new(io::ErrorKind::TimedOut, format!("{endpoint} did not answer")))
+                    }
+                }
+            }
+        }))
     }
 
     fn endpoint(&self, purpose: Purpose, endpoint: &str) -> Result<Endpoint, ConfigError> {

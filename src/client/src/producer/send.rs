@@ -53,7 +53,6 @@ impl Producer {
         &self,
         record: impl Into<ProducerRecord<'a>>,
     ) -> impl Future<Output = Result<Delivery, SendError>> {
-        // Only this line is compiled for each type of record.
         self.send_record(record.into())
     }
 

@@ -1,6 +1,7 @@
 //! Tests of changes whose first answer is lost. The retry is refused because the change is already made, and
 //! the call still succeeds.
 
+use crate::server::Server;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use thalweg_client::{Admin, Client, ClientConfig, ClientError, NewTopic};
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 /// The state of the cluster.
@@ -54,11 +55,10 @@ impl Fake {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut config = ClientConfig::new([listener.local_addr().unwrap().to_string()]);
         config.retry_backoff = Duration::from_millis(1);
-        let server = tonic::transport::Server::builder()
-            .add_service(AdminServiceServer::new(self.clone()))
-            .add_service(ClusterServiceServer::new(self.clone()))
-            .serve_with_incoming(TcpListenerStream::new(listener));
-        tokio::spawn(server);
+        Server::default()
+            .with(AdminServiceServer::new(self.clone()))
+            .with(ClusterServiceServer::new(self.clone()))
+            .spawn(listener);
         Client::connect(config).await.unwrap().admin()
     }
 }

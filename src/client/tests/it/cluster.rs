@@ -3,6 +3,7 @@
 use super::groups::{Groups, Service};
 use super::log::Log;
 use super::transactions::{self, Transactions};
+use crate::server::Server;
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,7 +26,7 @@ use thalweg_proto::{ApiError, Detail};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::Stream;
-use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub const TOPIC: &str = "t";
@@ -108,14 +109,13 @@ impl Cluster {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             cluster.lock().endpoints.push(listener.local_addr().unwrap().to_string());
             let broker = Broker { index, cluster: Arc::clone(&cluster) };
-            let server = tonic::transport::Server::builder()
-                .add_service(ProducerServiceServer::new(broker.clone()))
-                .add_service(ConsumerServiceServer::new(broker.clone()))
-                .add_service(GroupServiceServer::new(Service(Arc::clone(&cluster), index)))
-                .add_service(TransactionServiceServer::new(transactions::Service(Arc::clone(&cluster))))
-                .add_service(ClusterServiceServer::new(broker))
-                .serve_with_incoming(TcpListenerStream::new(listener));
-            tokio::spawn(server);
+            Server::default()
+                .with(ProducerServiceServer::new(broker.clone()))
+                .with(ConsumerServiceServer::new(broker.clone()))
+                .with(GroupServiceServer::new(Service(Arc::clone(&cluster), index)))
+                .with(TransactionServiceServer::new(transactions::Service(Arc::clone(&cluster))))
+                .with(ClusterServiceServer::new(broker))
+                .spawn(listener);
         }
         cluster
     }

@@ -14,6 +14,7 @@ mod producing;
 mod reading;
 mod rebalancing;
 mod released_api;
+mod server;
 mod transacting;
 mod transactions;
 mod wire;

@@ -1,13 +1,13 @@
 //! Units in the values of topic settings: `7d` instead of `604800000`.
 
 use super::{ConfigKey, Unit};
+use crate::units::{parse_bytes, parse_duration};
 
-/// Units of time, from the largest to the smallest, in milliseconds.
-const TIMES: [(&str, i64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+/// The units in which times are shown, in milliseconds.
+const TIMES: [(&str, i64); 4] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
 
-/// Units of size, in bytes. Units with an `i`, and single letters, are powers of 1024; the others are powers
-/// of 1000. The first ones are also used to show values.
-const SIZES: [(&str, i64); 14] = [
+/// The units in which sizes are shown, in bytes.
+const SIZES: [(&str, i64); 8] = [
     ("TiB", 1 << 40),
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
@@ -16,34 +16,25 @@ const SIZES: [(&str, i64); 14] = [
     ("GB", 1_000_000_000),
     ("MB", 1_000_000),
     ("kB", 1_000),
-    ("T", 1 << 40),
-    ("G", 1 << 30),
-    ("M", 1 << 20),
-    ("K", 1 << 10),
-    ("B", 1),
-    ("bytes", 1),
 ];
-/// How many of [`SIZES`] are used to show values.
-const SHOWN_SIZES: usize = 8;
 
 /// Converts a value with a unit to the plain number that is stored: `7d` becomes `604800000` for a key in
 /// milliseconds, and `1GiB` becomes `1073741824` for a key in bytes. Returns every other text unchanged, so
 /// that its check reports what is wrong.
 pub fn expand_unit(key: &str, given: &str) -> String {
     let unit = ConfigKey::find(key).map_or(Unit::None, |key| key.unit);
-    number_with_unit(unit, given.trim()).map_or_else(|| given.to_owned(), |number| number.to_string())
+    number_with_unit(unit, given).map_or_else(|| given.to_owned(), |number| number.to_string())
 }
 
 fn number_with_unit(unit: Unit, text: &str) -> Option<i64> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, suffix) = text.split_at(digits);
-    let (number, suffix) = (number.parse::<i64>().ok()?, suffix.trim_start());
-    let factor = match unit {
-        Unit::Milliseconds => TIMES.iter().find(|(name, _)| *name == suffix),
-        Unit::Bytes => SIZES.iter().find(|(name, _)| name.eq_ignore_ascii_case(suffix)),
+    match unit {
+        Unit::Milliseconds => {
+            let time = parse_duration(text).ok().filter(|time| time.subsec_nanos() % 1_000_000 == 0)?;
+            time.as_millis().try_into().ok()
+        }
+        Unit::Bytes => parse_bytes(text).ok()?.try_into().ok(),
         _ => None,
-    };
-    number.checked_mul(factor?.1)
+    }
 }
 
 /// A stored value for people: with its largest whole unit if that is shorter to read, for example `604800000
@@ -53,8 +44,8 @@ pub fn with_unit(key: &str, value: &str) -> String {
         return value.to_owned();
     };
     let units: &[(&str, i64)] = match key.unit {
-        Unit::Milliseconds => &TIMES[..4],
-        Unit::Bytes => &SIZES[..SHOWN_SIZES],
+        Unit::Milliseconds => &TIMES,
+        Unit::Bytes => &SIZES,
         _ => &[],
     };
     // The largest unit gives the shortest text.
@@ -81,7 +72,9 @@ mod tests {
             ("segment.bytes", "1GB", "1000000000"),
             ("segment.bytes", "1GiB", "1073741824"),
             ("segment.bytes", "512M", "536870912"),
+            ("segment.bytes", "2048 bytes", "2048"),
             // Everything else stays as it is.
+            ("retention.ms", "1500us", "1500us"),
             ("retention.ms", "604800000", "604800000"),
             ("retention.ms", "-1", "-1"),
             ("retention.ms", "7 weeks", "7 weeks"),

@@ -1,4 +1,4 @@
-//! Compares the reader with that of `rmp_serde`, which released versions use.
+//! The properties of the encoding that stored data relies on.
 
 use super::*;
 use proptest::prelude::*;
@@ -57,7 +57,7 @@ proptest! {
     #[test]
     fn a_written_value_is_read_and_a_part_of_it_is_refused(value in values(), cut: prop::sample::Index) {
         let bytes = [encoded(&value), vec![7]].concat();
-        prop_assert_eq!(read(&bytes), Ok((value, &[7][..])));
+        prop_assert_eq!(read(&bytes).ok(), Some((value, &[7][..])));
         prop_assert!(read::<Value>(&bytes[..cut.index(bytes.len() - 1)]).is_err());
     }
 
@@ -85,7 +85,7 @@ fn long_strings_lists_and_maps_are_read() {
     for length in [255, 256, 65_535, 65_536] {
         let value =
             ("x".repeat(length), vec![true; length], (0..length).zip(0_u32..).collect::<BTreeMap<_, _>>());
-        assert!(read(&encoded(&value)) == Ok((value, &[][..])), "{length}");
+        assert!(read(&encoded(&value)).ok() == Some((value, &[][..])), "{length}");
     }
 }
 

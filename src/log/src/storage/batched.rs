@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn replaced_files_have_their_new_content_after_the_batch() {
         let folder = tempfile::tempdir().unwrap();
-        let (storage, path) = (Arc::new(OsStorage), folder.path().join("state"));
+        let (storage, path) = (Arc::new(OsStorage::new()), folder.path().join("state"));
         replace(&*storage, &path, b"old").unwrap();
         let batched = BatchedStorage::new(storage.clone());
         let done = batched.finish(folder.path(), 2, || {

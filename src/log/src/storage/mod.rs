@@ -16,15 +16,15 @@
 //! - a failed `sync_data` can be repeated. The kernel may have dropped the dirty pages.
 
 mod batched;
+#[cfg(target_os = "linux")]
+mod linux;
 mod os;
-#[cfg(feature = "sim-storage")]
 mod sim;
 #[cfg(test)]
 mod suite;
 
 pub(crate) use batched::BatchedStorage;
 pub use os::OsStorage;
-#[cfg(feature = "sim-storage")]
 pub use sim::{DiskCopy, FaultError, OpKind, PowerCut, SimStorage, is_power_cut};
 
 use std::fmt::Debug;
@@ -194,6 +194,10 @@ pub trait LogFile: Debug + Send + Sync {
     /// crash leaves no garbage at the end. Fails with `StorageFull` if there is too little space. Does
     /// nothing if the file system does not support it.
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()>;
+    /// The disk space that the file uses, including reserved space. `None` if this is not known.
+    fn allocated_bytes(&self) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
     /// Whether no name leads to the file, so that nobody can open it. `false` if this is not known.
     fn is_nameless(&self) -> io::Result<bool> {
         Ok(false)

@@ -1,11 +1,15 @@
 //! [`Storage`] on the file system of the operating system.
 //!
-//! Each method uses the matching system call: `pwritev`, `pread`, `fdatasync`, `fallocate(KEEP_SIZE)`,
-//! `flock`. If the standard library lacks a call, `rustix` provides it without `unsafe`. Only the memory map
-//! needs `unsafe`.
+//! The calls in this file exist on Linux and macOS. `linux.rs` has those that only Linux has. If the standard
+//! library lacks a call, `rustix` provides it without `unsafe`. Only the memory map needs `unsafe`.
+//!
+//! Always sync with the standard library's `sync_data` and `sync_all`. On macOS they use `F_FULLFSYNC`. A
+//! plain `fsync` there leaves the data in the disk's cache.
 
-use super::{DirEntry, DirLock, LogFile, Mapping, OpenFiles, OpenMode, Storage, SyncBatch};
-use rustix::fs::{FallocateFlags, FlockOperation, Mode, OFlags};
+use super::{DirEntry, DirLock, LogFile, Mapping, OpenFiles, OpenMode, Storage};
+#[cfg(target_os = "linux")]
+use super::{SyncBatch, linux};
+use rustix::fs::{FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use std::fs::{self, File, OpenOptions};
@@ -17,8 +21,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thalweg_core::Timestamp;
 
-/// The most buffers that Linux accepts in one vectored write (`UIO_MAXIOV`). More buffers fail with `EINVAL`.
+/// The most buffers that the kernel accepts in one vectored write (`IOV_MAX`). More buffers fail with `EINVAL`.
 const MAX_IO_SLICES: usize = 1024;
+
+/// The unit in which `stat` counts the blocks of a file, in bytes.
+const BLOCK_BYTES: u64 = 512;
 
 /// A modification time before 2020 counts as unknown, in milliseconds. Archives may not store the time, and
 /// some machines start with a clock in 1970 or 2000.
@@ -33,19 +40,29 @@ static MAX_OPEN_FILES: LazyLock<Option<usize>> = LazyLock::new(|| {
     Some(usize::try_from(limit / 4 * 3).unwrap_or(usize::MAX))
 });
 
-/// The file system of the operating system. Has no state.
+/// The file system of the operating system.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct OsStorage;
+pub struct OsStorage {
+    /// Whether the calls that only Linux has are left out on Linux too.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "other systems have only one form"))]
+    is_portable: bool,
+}
 
 impl OsStorage {
-    /// The file system of this machine.
+    /// The file system of this machine, with the fastest calls that the machine has.
     pub fn new() -> Self {
-        OsStorage
+        OsStorage { is_portable: false }
+    }
+
+    /// The file system of this machine as it is used on macOS: without batches, direct I/O and reserved space.
+    /// Tests run this form on Linux too.
+    pub fn portable() -> Self {
+        OsStorage { is_portable: true }
     }
 }
 
 /// Repeats a system call that a signal interrupted.
-fn retry<T>(mut call: impl FnMut() -> Result<T, Errno>) -> io::Result<T> {
+pub(super) fn retry<T>(mut call: impl FnMut() -> Result<T, Errno>) -> io::Result<T> {
     loop {
         match call() {
             Err(Errno::INTR) => {}
@@ -90,12 +107,9 @@ impl Storage for OsStorage {
         fs::create_dir(dir)
     }
 
+    #[cfg(target_os = "linux")]
     fn begin_batch(&self, dir: &Path) -> io::Result<Option<Box<dyn SyncBatch>>> {
-        // Open the directory before anything is written, because the kernel reports to this handle only write
-        // errors that occur after this.
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let dir = retry(|| rustix::fs::open(dir, flags, Mode::empty()))?;
-        Ok(Some(Box::new(OsBatch { dir: File::from(dir) })))
+        if self.is_portable { Ok(None) } else { linux::begin_batch(dir) }
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -131,7 +145,7 @@ impl Storage for OsStorage {
         if mode == OpenMode::Read && file.metadata()?.is_dir() {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        Ok(Arc::new(OsFile::new(file, path)))
+        Ok(Arc::new(OsFile::new(*self, file, path)))
     }
 
     fn is_link(&self, dir: &Path) -> bool {
@@ -143,14 +157,10 @@ impl Storage for OsStorage {
         Some(OpenFiles { open: OPEN_FILES.load(Ordering::Relaxed), most })
     }
 
+    #[cfg(target_os = "linux")]
     fn open_direct(&self, path: &Path) -> io::Result<Option<Arc<dyn LogFile>>> {
-        let flags = OFlags::RDWR | OFlags::DIRECT | OFlags::CLOEXEC;
-        match retry(|| rustix::fs::open(path, flags, Mode::empty())) {
-            Ok(file) => Ok(Some(Arc::new(OsFile::new(File::from(file), path)))),
-            // The file system does not support direct I/O.
-            Err(err) if err.kind() == io::ErrorKind::InvalidInput => Ok(None),
-            Err(err) => Err(err),
-        }
+        let file = if self.is_portable { None } else { linux::open_direct(path)? };
+        Ok(file.map(|file| Arc::new(OsFile::new(*self, file, path)) as Arc<dyn LogFile>))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -189,18 +199,6 @@ impl Storage for OsStorage {
     }
 }
 
-/// A batch that syncs the whole file system of a directory. This needs one journal commit instead of one for
-/// each file.
-struct OsBatch {
-    dir: File,
-}
-
-impl SyncBatch for OsBatch {
-    fn sync(self: Box<Self>) -> io::Result<()> {
-        retry(|| rustix::fs::syncfs(&self.dir))
-    }
-}
-
 /// An `flock`. The kernel releases it when the file is closed, even if the process is killed.
 struct OsLock {
     _file: File,
@@ -218,14 +216,16 @@ impl std::fmt::Debug for OsLock {
 // === impl OsFile ===
 
 struct OsFile {
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "other systems have only one form"))]
+    storage: OsStorage,
     file: File,
     path: PathBuf,
 }
 
 impl OsFile {
-    fn new(file: File, path: &Path) -> OsFile {
+    fn new(storage: OsStorage, file: File, path: &Path) -> OsFile {
         OPEN_FILES.fetch_add(1, Ordering::Relaxed);
-        OsFile { file, path: path.to_owned() }
+        OsFile { storage, file, path: path.to_owned() }
     }
 }
 
@@ -279,14 +279,18 @@ impl LogFile for OsFile {
         self.file.set_len(len)
     }
 
+    #[cfg(target_os = "linux")]
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
-        if len == 0 {
-            return Ok(());
-        }
-        match retry(|| rustix::fs::fallocate(&self.file, FallocateFlags::KEEP_SIZE, offset, len)) {
-            Err(err) if err.kind() == io::ErrorKind::Unsupported => Ok(()),
-            other => other,
-        }
+        if self.storage.is_portable { Ok(()) } else { linux::reserve(&self.file, offset, len) }
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn reserve(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn allocated_bytes(&self) -> io::Result<Option<u64>> {
+        Ok(Some(self.file.metadata()?.blocks().saturating_mul(BLOCK_BYTES)))
     }
 
     /// Sets the file's length to its present value. Linux then frees the reserved blocks after the end. Must
@@ -336,7 +340,7 @@ mod tests {
         use std::os::unix::fs::MetadataExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
-        let file = OsStorage.open(&path, OpenMode::Create).unwrap();
+        let file = OsStorage::new().open(&path, OpenMode::Create).unwrap();
         file.write_all_at(&mut [IoSlice::new(b"abc")], 0).unwrap();
         file.reserve(3, 1 << 20).unwrap();
         assert_eq!(file.len().unwrap(), 3);
@@ -351,7 +355,7 @@ mod tests {
     #[test]
     fn more_slices_than_one_call_takes_are_all_written() {
         let dir = tempfile::tempdir().unwrap();
-        let file = OsStorage.open(&dir.path().join("a"), OpenMode::Create).unwrap();
+        let file = OsStorage::new().open(&dir.path().join("a"), OpenMode::Create).unwrap();
         let pieces: Vec<[u8; 3]> = (0..3000u32).map(|i| [i as u8, (i >> 8) as u8, 7]).collect();
         let mut slices: Vec<IoSlice<'_>> = Vec::new();
         for piece in &pieces {

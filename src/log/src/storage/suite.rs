@@ -15,8 +15,16 @@ struct World {
 
 impl World {
     fn os() -> World {
+        World::on_disk(OsStorage::new())
+    }
+
+    fn portable() -> World {
+        World::on_disk(OsStorage::portable())
+    }
+
+    fn on_disk(storage: OsStorage) -> World {
         let temp = tempfile::tempdir().unwrap();
-        World { storage: Box::new(OsStorage::new()), root: temp.path().to_owned(), _temp: Some(temp) }
+        World { storage: Box::new(storage), root: temp.path().to_owned(), _temp: Some(temp) }
     }
 
     fn sim() -> World {
@@ -34,6 +42,7 @@ impl World {
 macro_rules! conformance {
     ($($name:ident),* $(,)?) => {
         mod os { $( #[test] fn $name() { super::$name(&super::World::os()); } )* }
+        mod portable { $( #[test] fn $name() { super::$name(&super::World::portable()); } )* }
         mod sim { $( #[test] fn $name() { super::$name(&super::World::sim()); } )* }
     };
 }

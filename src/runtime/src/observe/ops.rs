@@ -86,7 +86,6 @@ struct Ops {
 impl OpsPort {
     /// Listens on `address` and serves until the shutdown. Health is NOT_SERVING until
     /// [`set_ready`](OpsPort::set_ready). Without `tls`, connections are not encrypted.
-    #[inline] // Compiled in the binary (ADR 24).
     pub fn open(
         address: SocketAddr,
         tls: Option<PortTls>,

@@ -1,6 +1,5 @@
 //! [`GrpcServer`]: a server with its services, health and reflection.
 
-use futures_util::future::BoxFuture;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -212,40 +211,33 @@ impl GrpcServer {
     /// During the drain the server accepts no new connections, reports NOT_SERVING and sends GOAWAY. Running
     /// calls may end until the drain deadline. Streaming handlers must watch the shutdown themselves and end.
     /// Connections that are still open at the deadline are closed. The result contains their number.
-    // Returns a box, because the compiler translates an `async fn` again in each crate that awaits it.
-    pub fn serve(self, incoming: Incoming, shutdown: Shutdown) -> BoxFuture<'static, Drained> {
-        Box::pin(async move {
-            let shared = Arc::new(Shared {
-                trace: TraceLayer::new(self.metrics),
-                stall: StallGuard::new(self.config.stall_timeout, Arc::clone(&self.methods)),
-                deadline: DeadlineLayer::new(self.config.unary_timeout, self.methods),
-                windows: Windows::new(self.config.receive_window_budget),
-                addresses: Addresses::new(&self.config),
-                config: self.config,
-                routes: self.routes,
-                drain: Shutdown::new(),
-                cut: Shutdown::new(),
-            });
-            let connections = TaskTracker::new();
-            tracing::info!(server = self.name, services = ?shared.routes.names(), "serving");
-            // If this future is dropped early, its connections must end too.
-            let cut_on_drop = CutOnDrop(shared.cut.clone());
-            accept::accept(incoming, &shared, &connections, &shutdown).await;
-            tracing::info!(server = self.name, connections = connections.len(), "draining");
-            self.health.end().await;
-            let cut = accept::drain(&shared, &connections).await;
-            drop(cut_on_drop);
-            if cut > 0 {
-                tracing::warn!(
-                    server = self.name,
-                    connections = cut,
-                    "cut connections at the drain deadline"
-                );
-            } else {
-                tracing::info!(server = self.name, "drained");
-            }
-            Drained { cut }
-        })
+    pub async fn serve(self, incoming: Incoming, shutdown: Shutdown) -> Drained {
+        let shared = Arc::new(Shared {
+            trace: TraceLayer::new(self.metrics),
+            stall: StallGuard::new(self.config.stall_timeout, Arc::clone(&self.methods)),
+            deadline: DeadlineLayer::new(self.config.unary_timeout, self.methods),
+            windows: Windows::new(self.config.receive_window_budget),
+            addresses: Addresses::new(&self.config),
+            config: self.config,
+            routes: self.routes,
+            drain: Shutdown::new(),
+            cut: Shutdown::new(),
+        });
+        let connections = TaskTracker::new();
+        tracing::info!(server = self.name, services = ?shared.routes.names(), "serving");
+        // If this future is dropped early, its connections must end too.
+        let cut_on_drop = CutOnDrop(shared.cut.clone());
+        accept::accept(incoming, &shared, &connections, &shutdown).await;
+        tracing::info!(server = self.name, connections = connections.len(), "draining");
+        self.health.end().await;
+        let cut = accept::drain(&shared, &connections).await;
+        drop(cut_on_drop);
+        if cut > 0 {
+            tracing::warn!(server = self.name, connections = cut, "cut connections at the drain deadline");
+        } else {
+            tracing::info!(server = self.name, "drained");
+        }
+        Drained { cut }
     }
 }
 

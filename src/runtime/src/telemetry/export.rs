@@ -38,7 +38,6 @@ impl Export {
     /// Starts the export tasks. The returned layer belongs into the log's subscriber; it exists only if the
     /// log is exported. `registry` is the source of the exported metrics, and also gets the metrics of the
     /// export itself.
-    #[inline] // Compiled in the binary (ADR 24).
     pub(super) fn begin(
         settings: &Settings,
         about: ServiceInfo,
@@ -106,14 +105,12 @@ impl ExportBuilder {
         OtlpExporter::new(collector, signal, target, Arc::clone(&self.counts), self.closing.clone())
     }
 
-    #[inline] // Compiled in the binary (ADR 24).
     fn traces(&mut self, settings: &Traces, tasks: &mut JoinSet<()>) -> SdkTracerProvider {
         let exporter = self.exporter(Signal::Traces, &settings.target);
         let queue = self.queue(Signal::Traces, settings.batching, exporter, spans::request, tasks);
         spans::provider(settings.sampling, queue)
     }
 
-    #[inline] // Compiled in the binary (ADR 24).
     fn logs(&mut self, settings: &Logs, tasks: &mut JoinSet<()>) -> LogLayer {
         let exporter = self.exporter(Signal::Logs, &settings.target);
         LogLayer(self.queue(Signal::Logs, settings.batching, exporter, log_export::request, tasks))
@@ -140,7 +137,6 @@ impl ExportBuilder {
         queue
     }
 
-    #[inline] // Compiled in the binary (ADR 24).
     fn metrics(&mut self, settings: &Metrics, registry: Registry, tasks: &mut JoinSet<()>) {
         let mut exporter = self.exporter(Signal::Metrics, &settings.target);
         let (resource, closing, counts) =

@@ -1,6 +1,4 @@
 //! [`OtlpReceiver`]: an OTLP collector for tests. It keeps everything in memory as plain values.
-//!
-//! This module needs the feature `otlp-receiver`, which only tests enable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -1,11 +1,11 @@
 //! `thalweg cluster features`.
 
 use crate::args::FeaturesCommand;
+use crate::connect::refused;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
-use thalweg_cli_base::connect::refused;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::features::LEVEL_DESCRIPTIONS;

@@ -1,12 +1,12 @@
 //! `thalweg cluster set-aside`.
 
 use crate::args::SetAsideCommand;
+use crate::connect::refused;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{comma, print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use thalweg_cli_base::connect::refused;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{comma, print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 

@@ -1,11 +1,11 @@
 //! `thalweg group describe`.
 
 use super::{request_error, state_name};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, proto};
 use thalweg_core::group::MemberEpoch;
 

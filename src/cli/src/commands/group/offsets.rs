@@ -2,11 +2,11 @@
 
 use super::request_error;
 use crate::args::{ResetArgs, TopicChoice};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines, table};
+use crate::time::now;
 use serde_json::{Value, json};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line, print_lines, table};
-use thalweg_cli_base::time::now;
 use thalweg_client::proto::reset_offsets_request::To;
 use thalweg_client::{Admin, proto};
 use thalweg_core::ErrorCode;

@@ -2,13 +2,13 @@
 
 use super::{Process, broker_start_error, require_advertise, resolve};
 use crate::args::BrokerArgs;
+use crate::error::CliError;
+use crate::global::Global;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{
     Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, WallClock,
 };
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::Global;
 use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
 

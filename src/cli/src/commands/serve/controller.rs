@@ -2,8 +2,8 @@
 
 use super::{Process, controller_start_error, ready, require_advertise, resolve, warn_without_tls};
 use crate::args::ControllerArgs;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::Global;
+use crate::error::CliError;
+use crate::global::Global;
 use thalweg_controller::{Controller, ControllerConfig};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::{ClusterId, NodeId};

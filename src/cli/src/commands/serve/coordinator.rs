@@ -2,9 +2,9 @@
 
 use super::{Process, coordinator_start_error, require_advertise, resolve, warn_without_tls};
 use crate::args::CoordinatorArgs;
+use crate::error::CliError;
+use crate::global::Global;
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::Global;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorError, StartError};
 use thalweg_core::{ClusterId, CoordinatorId};
 

@@ -5,14 +5,14 @@ use super::{
     Process, broker_start_error, controller_start_error, coordinator_start_error, print_status, resolve,
 };
 use crate::args::DevArgs;
+use crate::error::CliError;
+use crate::global::Global;
 use futures_util::future::try_join_all;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_broker::{Broker, BrokerConfig, BrokerHandle, WallClock};
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::Global;
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;

@@ -2,11 +2,11 @@
 
 use super::{Process, ready};
 use crate::args::{OperatorArgs, OperatorCommand, TlsMode};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat, TlsFileArgs};
+use crate::output::{print_json, print_line};
 use serde_json::json;
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat, TlsFileArgs};
-use thalweg_cli_base::output::{print_json, print_line};
 use thalweg_client::Tls;
 use thalweg_operator::{Kubernetes, LeaseConfig, Operator, OperatorConfig, ReconcileIntervals, Scope, crd};
 
@@ -49,7 +49,7 @@ async fn serve(
     ready(identity);
     // An operator that waits for the lease is healthy too.
     process.set_ready_after(operator.ready(), &["thalweg.operator"]);
-    thalweg_operator::serve(operator, process.shutdown.clone()).await.map_err(CliError::failed)
+    operator.run(process.shutdown.clone()).await.map_err(CliError::failed)
 }
 
 /// The certificates for connections to clusters.
@@ -72,8 +72,7 @@ fn pace(args: &OperatorArgs) -> Result<ReconcileIntervals, CliError> {
 
 fn config(args: OperatorArgs, pace: ReconcileIntervals, own_namespace: &str) -> OperatorConfig {
     let identity = args.identity.unwrap_or_else(|| {
-        let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        format!("{}-{}", name.trim(), std::process::id())
+        format!("{}-{}", rustix::system::uname().nodename().to_string_lossy(), std::process::id())
     });
     let scope = match args.namespace {
         _ if args.all_namespaces => Scope::All,

@@ -1,13 +1,13 @@
 //! `thalweg topic reassign` and `elect-leaders`: change the replicas and leaders of partitions.
 
 use crate::commands::cluster;
+use crate::connect::refused;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::leader::change;
+use crate::output::{comma, print_json, print_line, print_lines};
 use serde_json::{Value, json};
 use std::time::Duration;
-use thalweg_cli_base::connect::refused;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::leader::change;
-use thalweg_cli_base::output::{comma, print_json, print_line, print_lines};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 

@@ -1,12 +1,12 @@
 //! `thalweg topic trim`: deletes the oldest records.
 
 use crate::args::TrimArgs;
+use crate::connect::refused;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line};
+use crate::time::now;
 use serde_json::{Value, json};
-use thalweg_cli_base::connect::refused;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_line};
-use thalweg_cli_base::time::now;
 use thalweg_client::{Admin, Start};
 use thalweg_core::{Offset, PartitionId};
 

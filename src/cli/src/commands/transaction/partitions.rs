@@ -3,13 +3,13 @@
 
 use super::{age, refused, state_name, time};
 use crate::args::TopicChoice;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_lines, table};
+use crate::time::now;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_cli_base::error::CliError;
-use thalweg_cli_base::global::{Global, OutputFormat};
-use thalweg_cli_base::output::{print_json, print_lines, table};
-use thalweg_cli_base::time::now;
 use thalweg_client::{Admin, ApiError, Client, proto};
 use thalweg_core::{PartitionId, Timestamp};
 
@@ -49,8 +49,7 @@ pub async fn list(
     let mut partitions = Vec::new();
     for choice in topics {
         let metadata = client.metadata(&choice.topic).await;
-        let metadata =
-            metadata.map_err(|error| thalweg_cli_base::connect::refused(error, Some(&choice.topic)))?;
+        let metadata = metadata.map_err(|error| crate::connect::refused(error, Some(&choice.topic)))?;
         let exists = |wanted: &i32| metadata.partitions.iter().any(|known| known.partition.get() == *wanted);
         if let Some(missing) = choice.partitions.iter().find(|wanted| !exists(wanted)) {
             let error = CliError::failed(format_args!("topic {} has no partition {missing}", choice.topic));

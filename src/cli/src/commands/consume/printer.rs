@@ -1,0 +1,158 @@
+//! Prints records.
+
+use super::offsets;
+use crate::args::records::{ConsumeArgs, Formatter};
+use crate::error::CliError;
+use crate::format::Format;
+use crate::global::{Global, OutputFormat};
+use crate::json::record_json;
+use serde_json::json;
+use std::io::{self, BufWriter, Write};
+use std::time::{Duration, Instant};
+use thalweg_client::Chunk;
+use thalweg_core::Offset;
+use thalweg_core::batch::RecordView;
+use tokio::task::block_in_place;
+
+/// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no
+/// record is ready.
+const BUFFER: usize = 64 * 1024;
+
+/// Whether to print more records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Next {
+    /// More records are wanted.
+    More,
+    /// `--max-records` is reached.
+    Stop,
+}
+
+enum Style {
+    Value,
+    Json,
+    Format(Format),
+    Offsets(OutputFormat),
+}
+
+/// Prints records to standard output, up to `--max-records`.
+pub struct Printer {
+    out: BufWriter<io::Stdout>,
+    style: Style,
+    left: Option<u64>,
+    printed: u64,
+}
+
+impl Printer {
+    /// Creates a printer from the arguments.
+    pub fn new(global: &Global, args: &ConsumeArgs) -> Printer {
+        let style = match (args.formatter, &args.format, global.output) {
+            (Some(Formatter::Offsets), _, output) => Style::Offsets(output),
+            (None, Some(format), _) => Style::Format(format.clone()),
+            (None, None, OutputFormat::Json) => Style::Json,
+            (None, None, OutputFormat::Text) => Style::Value,
+        };
+        Printer {
+            out: BufWriter::with_capacity(BUFFER, io::stdout()),
+            style,
+            left: args.max_records,
+            printed: 0,
+        }
+    }
+
+    /// Returns whether more records are wanted.
+    pub fn next(&self) -> Next {
+        if self.left == Some(0) { Next::Stop } else { Next::More }
+    }
+
+    /// Prints and counts a record.
+    pub fn record(&mut self, topic: &str, partition: i32, record: &RecordView<'_>) -> Result<Next, CliError> {
+        self.write(topic, partition, record).map_err(CliError::output)?;
+        self.printed += 1;
+        if let Some(left) = &mut self.left {
+            *left = left.saturating_sub(1);
+        }
+        Ok(self.next())
+    }
+
+    /// Fails if fewer records than `--min-records` were printed.
+    pub fn check_count(&self, args: &ConsumeArgs) -> Result<(), CliError> {
+        match args.min_records {
+            Some(wanted) if self.printed < wanted => {
+                Err(CliError::failed(format_args!("{} records were printed, not {wanted}", self.printed)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`chunk_until`](Self::chunk_until), for all records of the chunk.
+    pub fn chunk(
+        &mut self,
+        chunk: &Chunk,
+        scratch: &mut Vec<u8>,
+        most: Duration,
+    ) -> Result<(Offset, Next), CliError> {
+        self.chunk_until(chunk, scratch, Offset(i64::MAX), most)
+    }
+
+    /// Prints the records of a chunk below offset `end`. Stops at `--max-records`, or after about `most`,
+    /// because the reader of the output may be slow. Returns the offset at which to continue. After the
+    /// chunk's last record, this offset is also past the markers and aborted records that follow.
+    pub fn chunk_until(
+        &mut self,
+        chunk: &Chunk,
+        scratch: &mut Vec<u8>,
+        end: Offset,
+        most: Duration,
+    ) -> Result<(Offset, Next), CliError> {
+        // `block_in_place` lets heartbeats continue, even on one processor.
+        block_in_place(|| {
+            let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
+            let mut records = chunk.records(scratch);
+            while let Some(record) = records.next_record() {
+                let record = record.map_err(CliError::failed)?;
+                if record.offset >= end {
+                    break;
+                }
+                let behind = record.offset.advance(1);
+                if self.record(&chunk.topic, chunk.partition.get(), &record)? == Next::Stop {
+                    let is_last = records.next_record().is_none();
+                    return Ok((if is_last { chunk.next_offset } else { behind }, Next::Stop));
+                }
+                // Only a flush can take long: check the time after a flush.
+                let before = std::mem::replace(&mut gathered, self.out.buffer().len());
+                if gathered <= before && begun.elapsed() >= most {
+                    return Ok((behind, Next::More));
+                }
+            }
+            Ok((chunk.next_offset, Next::More))
+        })
+    }
+
+    /// Writes all buffered output.
+    pub fn flush(&mut self) -> Result<(), CliError> {
+        block_in_place(|| self.out.flush()).map_err(CliError::output)
+    }
+
+    fn write(&mut self, topic: &str, partition: i32, record: &RecordView<'_>) -> io::Result<()> {
+        match &self.style {
+            Style::Value => {
+                self.out.write_all(record.value.unwrap_or_default())?;
+                self.out.write_all(b"\n")
+            }
+            Style::Json => {
+                let mut value = record_json(partition, record);
+                value["topic"] = json!(topic);
+                serde_json::to_writer(&mut self.out, &value)?;
+                self.out.write_all(b"\n")
+            }
+            Style::Format(format) => format.write(&mut self.out, topic, partition, record),
+            Style::Offsets(output) => {
+                let line = match output {
+                    OutputFormat::Json => offsets::json(partition, record).to_string(),
+                    OutputFormat::Text => offsets::text(record),
+                };
+                writeln!(self.out, "{line}")
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! `thalweg produce`: writes one record per line of input.
+
+mod input;
+mod outcomes;
+mod transactions;
+
+use crate::args::records::ProduceArgs;
+use crate::callers_span::callers_span;
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::leader::warn_without_leader;
+use indicatif::{ProgressBar, ProgressStyle};
+use input::{Input, InputRecord, LineLocation};
+use outcomes::{Failure, Printer, Results};
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_client::trace::opentelemetry::trace::FutureExt;
+use thalweg_client::{
+    Client, DeliveryError, Header, Producer, ProducerConfig, RecordMetadata, Transaction, TransactionError,
+};
+use thalweg_core::ErrorCode;
+use tokio::sync::mpsc;
+
+/// Runs `thalweg produce`.
+pub async fn run(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
+    produce(global, args).with_context(callers_span()).await
+}
+
+async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
+    let client = connect(global).await?;
+    let config = ProducerConfig {
+        acks: args.acks,
+        compression: args.compression,
+        linger: Duration::from_millis(args.linger_ms),
+        batch_size: args.batch_size,
+        delivery_timeout: Duration::from_millis(args.delivery_timeout_ms),
+        max_request_size: args.max_request_size,
+        // The largest record must fit.
+        buffer_memory: ProducerConfig::default().buffer_memory.max(args.max_request_size),
+        ..ProducerConfig::default()
+    };
+    // A request must not take longer than the delivery timeout of its records.
+    let left = config.delivery_timeout.saturating_sub(config.linger);
+    let config = ProducerConfig { request_timeout: config.request_timeout.min(left), ..config };
+    // Report a missing topic before parsing any input.
+    let metadata = client.metadata(&args.topic).await.map_err(|error| refused(error, Some(&args.topic)))?;
+    let sending = Sending {
+        args: &args,
+        headers: headers(&args),
+        results: Arc::default(),
+        printer: (global.output == OutputFormat::Json).then(Printer::start),
+    };
+    let progress = progress_bar(&args.files);
+    let mut input = Input::open(&args, &metadata, &progress)?;
+    let sent = match &args.transactional_id {
+        None => sending.without_transactions(&client, config, &mut input).await,
+        Some(id) => transactions::run(&sending, &client, config, id, &mut input).await,
+    };
+    progress.finish_and_clear();
+    if let Some(printer) = sending.printer {
+        printer.finish().await?;
+    }
+    let written = sent?;
+    if global.output == OutputFormat::Text && io::stderr().is_terminal() {
+        eprintln!("{written} written to {}", args.topic);
+    }
+    Ok(())
+}
+
+/// The headers of `--header`.
+fn headers(args: &ProduceArgs) -> Vec<Header<'_>> {
+    let headers = args.headers.iter();
+    headers.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) }).collect()
+}
+
+/// What all ways of sending need.
+struct Sending<'a> {
+    args: &'a ProduceArgs,
+    /// The headers of `--header`.
+    headers: Vec<Header<'a>>,
+    results: Arc<Results>,
+    printer: Option<Printer>,
+}
+
+/// Takes the records.
+enum Target<'a, 't> {
+    Producer(&'a Producer),
+    /// The channel is closed when all outcomes of the transaction are noted.
+    Transaction(&'a Transaction<'t>, mpsc::Sender<Infallible>),
+}
+
+impl Sending<'_> {
+    /// Sends the whole input. Returns what was written, for people.
+    async fn without_transactions(
+        &self,
+        client: &Client,
+        config: ProducerConfig,
+        input: &mut Input<'_>,
+    ) -> Result<String, CliError> {
+        // An idempotent producer needs an id, for which a broker may have to ask the controllers.
+        let limit = config.delivery_timeout;
+        let creating = warn_without_leader(client, client.producer(config));
+        let producer = match tokio::time::timeout(limit, creating).await {
+            Ok(producer) => producer.map_err(|error| refused(error, Some(&self.args.topic)))?,
+            Err(_) => {
+                let error =
+                    CliError::failed(format_args!("the brokers gave no producer id within {limit:?}"));
+                return Err(error.with_hint("the controllers may have no leader: thalweg cluster health"));
+            }
+        };
+        let sent = self.send_all(&producer, input).await;
+        let closed = producer.close().await;
+        let delivered = self.results.delivered();
+        if let Some(Failure { error, place }) = self.results.take_failure() {
+            let failed = self.results.failed();
+            let failure = self.failed(at(place.as_ref(), &error), error.code());
+            return Err(
+                failure.with_detail(format_args!(" ({delivered} records were written, {failed} were not)"))
+            );
+        }
+        sent.map_err(|error| {
+            error.with_detail(format_args!(" ({delivered} records were written before it)"))
+        })?;
+        closed.map_err(CliError::failed)?;
+        Ok(format!("{delivered} records"))
+    }
+
+    async fn send_all(&self, producer: &Producer, input: &mut Input<'_>) -> Result<(), CliError> {
+        let target = Target::Producer(producer);
+        while let Some(record) = input.next().await? {
+            if !self.send(&target, input, &record).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends one record. Returns whether to send more; not after a failure, which is reported later.
+    async fn send(
+        &self,
+        target: &Target<'_, '_>,
+        input: &Input<'_>,
+        record: &InputRecord,
+    ) -> Result<bool, CliError> {
+        let ticket = match &self.printer {
+            Some(printer) => match printer.ticket().await {
+                Some(ticket) => Some(ticket),
+                // The printer has ended. Its own error is reported later.
+                None => return Ok(false),
+            },
+            None => None,
+        };
+        let (results, place) = (Arc::clone(&self.results), record.place().cloned());
+        let note = move |outcome: Result<RecordMetadata, DeliveryError>| {
+            if let (Ok(metadata), Some(ticket)) = (&outcome, ticket) {
+                ticket.print(metadata);
+            }
+            results.record(outcome, place);
+        };
+        let headers = record.headers(&self.headers);
+        let to_send = input.to_send(record, &headers);
+        let sent = match target {
+            Target::Producer(producer) => {
+                producer.send_with(to_send, note).await.map_err(TransactionError::from)
+            }
+            Target::Transaction(transaction, open) => {
+                let open = open.clone();
+                let note = move |outcome| {
+                    note(outcome);
+                    drop(open);
+                };
+                transaction.send_with(to_send, note).await
+            }
+        };
+        match sent {
+            // The first failure explains more than the producer's refusal that follows from it.
+            _ if self.results.failed() > 0 => Ok(false),
+            Ok(()) => Ok(true),
+            Err(error) => {
+                if error.code() != Some(ErrorCode::MessageTooLarge) {
+                    return Err(self.failed(&error, error.code()));
+                }
+                // The producer's own limit. That of the topic is checked by the broker.
+                let hint = "raise the limit: --max-request-size BYTES; the topic's max.message.bytes must allow this size too";
+                Err(CliError::failed(at(record.place(), &error)).with_hint(hint))
+            }
+        }
+    }
+
+    /// Makes an error with the hint for its code.
+    fn failed(&self, message: impl Display, code: Option<ErrorCode>) -> CliError {
+        let error = CliError::failed(message);
+        match code.and_then(|code| CliError::hint_for(code, Some(&self.args.topic))) {
+            Some(hint) => error.with_hint(hint),
+            None => error,
+        }
+    }
+}
+
+/// Puts the place of a record before an error that concerns only this record.
+fn at(place: Option<&LineLocation>, error: &impl Display) -> String {
+    place.map_or_else(|| error.to_string(), |place| format!("{place}: {error}"))
+}
+
+fn progress_bar(files: &[PathBuf]) -> ProgressBar {
+    let sizes: Option<u64> =
+        files.iter().map(|file| std::fs::metadata(file).ok().map(|meta| meta.len())).sum();
+    let total = sizes.filter(|total| *total > 0 && !files.is_empty());
+    match total {
+        Some(total) if io::stderr().is_terminal() => {
+            let style =
+                ProgressStyle::with_template("{wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}");
+            let style = style.expect("the template is a constant that parses");
+            ProgressBar::new(total).with_style(style)
+        }
+        _ => ProgressBar::hidden(),
+    }
+}

@@ -1,0 +1,95 @@
+//! Points in time as command-line arguments.
+
+use jiff::civil::{Time, date};
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
+use std::str::FromStr;
+use thalweg_core::Timestamp;
+use thalweg_core::units::parse_duration;
+
+/// A time that the user has given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// An absolute time.
+    At(Timestamp),
+    /// This number of milliseconds ago.
+    Ago(i64),
+}
+
+impl Moment {
+    /// Returns the absolute time, given the current time.
+    pub fn resolve(self, now: Timestamp) -> Timestamp {
+        match self {
+            Moment::At(at) => at,
+            Moment::Ago(millis) => now.saturating_add_millis(-millis),
+        }
+    }
+}
+
+/// Returns the current time.
+pub fn now() -> Timestamp {
+    Timestamp(thalweg_runtime::SystemClock.now_millis())
+}
+
+impl FromStr for Moment {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let expected = || {
+            format!(
+                "{text:?} is not a valid time: use milliseconds since 1970, RFC 3339 (2026-01-31T12:00:00Z), or -10m for ten minutes ago"
+            )
+        };
+        if let Some(ago) = text.strip_prefix('-') {
+            let millis = parse_duration(ago).ok().and_then(|ago| i64::try_from(ago.as_millis()).ok());
+            return millis.map(Moment::Ago).ok_or_else(expected);
+        }
+        if text.bytes().all(|b| b.is_ascii_digit()) {
+            return text.parse().map(|millis| Moment::At(Timestamp(millis))).map_err(|_| expected());
+        }
+        rfc3339_millis(text).map(|millis| Moment::At(Timestamp(millis))).ok_or_else(expected)
+    }
+}
+
+/// Parses RFC 3339 with `Z` or an offset. A date without a time means midnight UTC.
+fn rfc3339_millis(text: &str) -> Option<i64> {
+    // Not `jiff::Timestamp`, whose range ends before 9999-12-31.
+    let pieces = Pieces::parse(text).ok()?;
+    let (time, offset) = match pieces.time() {
+        Some(time) => (time, pieces.to_numeric_offset()?),
+        None => (Time::midnight(), Offset::UTC),
+    };
+    let local = pieces.date().to_datetime(time).duration_since(date(1970, 1, 1).into());
+    i64::try_from((local - offset.duration_since(Offset::UTC)).as_nanos().div_euclid(1_000_000)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_every_form() {
+        let at = |millis| Ok(Moment::At(Timestamp(millis)));
+        assert_eq!("1700000000000".parse(), at(1_700_000_000_000));
+        assert_eq!("1970-01-01".parse(), at(0));
+        assert_eq!("2000-02-29T12:30:15Z".parse(), at(951_827_415_000));
+        assert_eq!("2000-02-29T14:30:15.25+02:00".parse(), at(951_827_415_250));
+        assert_eq!("2000-02-29 07:00:15.250999-05:30".parse(), at(951_827_415_250));
+        assert_eq!("2000-02-29t12:30:15z".parse(), at(951_827_415_000));
+        assert_eq!("1969-12-31T23:59:59.9999Z".parse(), at(-1));
+        assert_eq!("9999-12-31".parse(), at(253_402_214_400_000));
+        assert_eq!("-10m".parse(), Ok::<_, String>(Moment::Ago(600_000)));
+        for bad in [
+            "",
+            "yesterday",
+            "2026-02-30",
+            "2026-13-01",
+            "2026-01-01T25:00:00Z",
+            "2026-01-01T00:00:00",
+            "-10",
+            "99999999999999999999",
+        ] {
+            assert!(bad.parse::<Moment>().is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Parses durations and sizes, for flags and topic settings. Each function can be the `value_parser` of a
+//! command-line flag.
+
+use std::time::Duration;
+
+/// Why a value with a unit is not valid, and how to write it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnitError {
+    /// The text is not a duration.
+    #[error("`{text}` is not a duration: {reason}; write a whole number with a unit: 500ms, 5s, 2m, 1h, 7d")]
+    Duration {
+        /// The text.
+        text: String,
+        /// The reason.
+        reason: &'static str,
+    },
+    /// The text is not a size.
+    #[error(
+        "`{text}` is not a size: {reason}; write a whole number with a unit: 512, 64KiB, 1MiB, 2GiB, or 10MB for powers of ten"
+    )]
+    Bytes {
+        /// The text.
+        text: String,
+        /// The reason.
+        reason: &'static str,
+    },
+}
+
+/// Parses a duration: a whole number with the unit `ns`, `us`, `ms`, `s`, `m`, `h` or `d`. Only `0` may lack
+/// the unit.
+pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
+    let fail = |reason| UnitError::Duration { text: text.to_owned(), reason };
+    let (number, unit) = split_number(text.trim()).map_err(fail)?;
+    let seconds = |each: u64| {
+        number.checked_mul(each).map(Duration::from_secs).ok_or_else(|| fail("the number is too large"))
+    };
+    match unit {
+        "ns" => Ok(Duration::from_nanos(number)),
+        "us" => Ok(Duration::from_micros(number)),
+        "ms" => Ok(Duration::from_millis(number)),
+        "s" => seconds(1),
+        "m" => seconds(60),
+        "h" => seconds(60 * 60),
+        "d" => seconds(24 * 60 * 60),
+        "" if number == 0 => Ok(Duration::ZERO),
+        "" => Err(fail("the unit is missing")),
+        _ => Err(fail("the unit is unknown")),
+    }
+}
+
+/// Parses a size in bytes: a whole number without a unit, with `B`, `KiB`/`K`, `MiB`/`M`, `GiB`/`G` or
+/// `TiB`/`T` (powers of 1024), or with `kB`, `MB`, `GB` or `TB` (powers of 1000). Case does not matter.
+pub fn parse_bytes(text: &str) -> Result<u64, UnitError> {
+    let fail = |reason| UnitError::Bytes { text: text.to_owned(), reason };
+    let (number, unit) = split_number(text.trim()).map_err(fail)?;
+    let each: u64 = match unit.to_ascii_lowercase().as_str() {
+        "" | "b" | "bytes" => 1,
+        "k" | "kib" => 1 << 10,
+        "m" | "mib" => 1 << 20,
+        "g" | "gib" => 1 << 30,
+        "t" | "tib" => 1 << 40,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "tb" => 1_000_000_000_000,
+        _ => return Err(fail("the unit is unknown")),
+    };
+    number.checked_mul(each).ok_or_else(|| fail("the number is too large"))
+}
+
+/// Splits `12 ms` into 12 and `ms`.
+fn split_number(text: &str) -> Result<(u64, &str), &'static str> {
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, unit) = text.split_at(digits);
+    if number.is_empty() {
+        return Err("it does not begin with a whole number");
+    }
+    if unit.starts_with(['.', ',']) {
+        return Err("fractions are not taken, use a smaller unit");
+    }
+    let number = number.parse().map_err(|_| "the number is too large")?;
+    Ok((number, unit.trim_start()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations() {
+        for (text, wanted) in [
+            ("0", Duration::ZERO),
+            ("0s", Duration::ZERO),
+            ("7ns", Duration::from_nanos(7)),
+            ("250us", Duration::from_micros(250)),
+            ("500ms", Duration::from_millis(500)),
+            ("5s", Duration::from_secs(5)),
+            (" 2 m ", Duration::from_secs(120)),
+            ("1h", Duration::from_secs(3_600)),
+            ("7d", Duration::from_secs(604_800)),
+        ] {
+            assert_eq!(parse_duration(text), Ok(wanted), "{text}");
+        }
+        for (text, reason) in [
+            ("", "does not begin"),
+            ("ms", "does not begin"),
+            ("-1s", "does not begin"),
+            ("+1s", "does not begin"),
+            ("5", "unit is missing"),
+            ("5 parsecs", "unit is unknown"),
+            ("5S", "unit is unknown"),
+            ("1.5s", "fractions"),
+            ("99999999999999999999s", "too large"),
+            ("18446744073709551615d", "too large"),
+            ("5é", "unit is unknown"),
+        ] {
+            let error = parse_duration(text).unwrap_err().to_string();
+            assert!(error.contains(reason) && error.contains("500ms"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn sizes() {
+        for (text, wanted) in [
+            ("0", 0),
+            ("512", 512),
+            ("512B", 512),
+            ("64k", 65_536),
+            ("64KiB", 65_536),
+            ("1MiB", 1_048_576),
+            ("1 mib", 1_048_576),
+            ("2G", 2_147_483_648),
+            ("1TiB", 1_099_511_627_776),
+            ("10MB", 10_000_000),
+            ("10kB", 10_000),
+        ] {
+            assert_eq!(parse_bytes(text), Ok(wanted), "{text}");
+        }
+        for (text, reason) in [
+            ("", "does not begin"),
+            ("MiB", "does not begin"),
+            ("-1", "does not begin"),
+            ("1.5GiB", "fractions"),
+            ("1PiB", "unit is unknown"),
+            ("18446744073709551616", "too large"),
+            ("16777216TiB", "too large"),
+        ] {
+            let error = parse_bytes(text).unwrap_err().to_string();
+            assert!(error.contains(reason) && error.contains("64KiB"), "{text}: {error}");
+        }
+    }
+}
