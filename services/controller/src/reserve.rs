@@ -8,6 +8,7 @@ use rustix::fs::FallocateFlags;
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_core::ClusterId;
@@ -34,6 +35,8 @@ pub struct Reserve {
 struct Held {
     file: Option<File>,
     bytes: u64,
+    /// Whether the file system has shown that it cannot hold space.
+    is_unsupported: bool,
 }
 
 impl fmt::Debug for Reserve {
@@ -79,8 +82,10 @@ impl Reserve {
         let wanted = (capacity / DISK_DIVISOR).min(MAX_BYTES);
         let more = wanted.saturating_sub(held.bytes).min(available / 4 * 3);
         if more > 0
+            && !held.is_unsupported
             && let Err(error) = held.grow(&self.folder.join(FILE), more)
         {
+            held.is_unsupported = error.kind() == io::ErrorKind::Unsupported;
             tracing::warn!(folder = %self.folder.display(), %error, "no disk space is held for the metadata");
         }
     }
@@ -121,6 +126,20 @@ fn remaining(held: u64, available: u64, needed: u64) -> u64 {
     held.saturating_sub(needed.saturating_sub(available).max(HEADROOM_BYTES / 2))
 }
 
+/// Fails if the file uses less disk space than its length. On ZFS, `fallocate` only checks that the space is
+/// free.
+fn check_is_allocated(file: &File) -> io::Result<()> {
+    const BLOCK_BYTES: u64 = 512;
+    let metadata = file.metadata()?;
+    if metadata.blocks().saturating_mul(BLOCK_BYTES) < metadata.len() {
+        return Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "the file system does not hold reserved space",
+        ));
+    }
+    Ok(())
+}
+
 impl Held {
     fn grow(&mut self, path: &Path, more: u64) -> io::Result<()> {
         if self.file.is_none() {
@@ -128,7 +147,8 @@ impl Held {
             self.file = Some(options);
         }
         let Some(file) = &self.file else { return Ok(()) };
-        match rustix::fs::fallocate(file, FallocateFlags::empty(), self.bytes, more) {
+        let allocated = rustix::fs::fallocate(file, FallocateFlags::empty(), self.bytes, more);
+        match allocated.map_err(io::Error::from).and_then(|()| check_is_allocated(file)) {
             Ok(()) => {
                 self.bytes += more;
                 Ok(())
@@ -136,7 +156,7 @@ impl Held {
             Err(error) => {
                 // Release what was allocated before the disk was full.
                 file.set_len(self.bytes)?;
-                Err(error.into())
+                Err(error)
             }
         }
     }
@@ -221,6 +241,13 @@ mod tests {
         assert_eq!(remaining(held, 0, mib), 3 * mib);
         assert_eq!(remaining(held, mib - 1, mib), held - mib / 2, "not for a single byte");
         assert_eq!(remaining(held, 0, 9 * mib), 0);
+    }
+
+    #[test]
+    fn a_file_without_blocks_does_not_count_as_reserved() {
+        let file = tempfile::tempfile().unwrap();
+        file.set_len(1 << 20).unwrap();
+        assert_eq!(check_is_allocated(&file).unwrap_err().kind(), io::ErrorKind::Unsupported);
     }
 
     #[test]

@@ -12,9 +12,9 @@
 //! shutdown needs.
 
 use crate::committer::Callback;
-use crate::storage::{OpenMode, Storage};
+use crate::storage::{LogFile, OpenMode, Storage};
 use std::fmt;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -81,6 +81,23 @@ pub(crate) fn release_reserve(storage: &dyn Storage, dir: &Path) {
         }
         _ => {}
     }
+}
+
+/// Makes the file use `len` bytes of the disk. Fails if the file system does not hold them, as ZFS with
+/// compression does not.
+fn hold_space(file: &dyn LogFile, len: u64) -> io::Result<()> {
+    let is_held = || file.allocated_bytes().map(|allocated| allocated.is_none_or(|bytes| bytes >= len));
+    file.reserve(0, len)?;
+    if is_held()? {
+        return Ok(());
+    }
+    // The system cannot reserve space, or it only checks that the space is free.
+    file.write_all_at(&mut [IoSlice::new(&vec![0; len as usize])], 0)?;
+    file.sync_data()?;
+    if is_held()? {
+        return Ok(());
+    }
+    Err(io::Error::new(io::ErrorKind::Unsupported, "the file system does not hold reserved space"))
 }
 
 impl fmt::Debug for DiskSpace {
@@ -180,7 +197,7 @@ impl DiskSpace {
         }
         let taken = self.storage.open(&path, OpenMode::Create).and_then(|file| {
             // The file system may need the last blocks for the list of blocks.
-            file.reserve(0, wanted.min(available / 4 * 3))
+            hold_space(&*file, wanted.min(available / 4 * 3))
         });
         if let Err(err) = taken {
             tracing::warn!(dir = %self.dir.display(), error = %err, "no disk space is held for starts and stops");
@@ -191,7 +208,7 @@ impl DiskSpace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::SimStorage;
+    use crate::storage::{OsStorage, SimStorage};
 
     /// A disk of 64 MiB with this many free bytes.
     #[derive(Debug)]
@@ -272,6 +289,16 @@ mod tests {
         assert_eq!(disk_space.state().available_bytes, Some(1 << 20));
         disk_space.take_reserve();
         assert!(disk_space.state().available_bytes < Some(1 << 19));
+    }
+
+    #[test]
+    fn the_reserve_uses_disk_space_even_if_the_system_cannot_reserve_any() {
+        for storage in [OsStorage::new(), OsStorage::portable()] {
+            let dir = tempfile::tempdir().unwrap();
+            let file = storage.open(&dir.path().join(RESERVE_FILE), OpenMode::Create).unwrap();
+            hold_space(&*file, 1 << 20).unwrap();
+            assert!(file.allocated_bytes().unwrap() >= Some(1 << 20), "{storage:?}");
+        }
     }
 
     #[test]

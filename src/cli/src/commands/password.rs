@@ -1,12 +1,12 @@
 //! Reads passwords from a file, or from the terminal without showing them.
 
 use crate::args::PasswordArgs;
+use crate::error::CliError;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_cli_base::error::CliError;
 use thalweg_core::access::Principal;
 
 /// The longest line that is read, in bytes.
@@ -98,7 +98,8 @@ impl Drop for Silence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
+    use rustix::fs::{Mode, OFlags};
+    use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
     #[test]
     fn a_password_is_the_first_line_of_a_file() {
@@ -112,10 +113,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_terminal_does_not_show_the_password() {
-        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
-        let person = openpt(flags).unwrap();
+        let person = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+        grantpt(&person).unwrap();
         unlockpt(&person).unwrap();
-        let terminal = Arc::new(File::from(ioctl_tiocgptpeer(&person, flags).unwrap()));
+        let name = ptsname(&person, Vec::new()).unwrap();
+        let terminal = rustix::fs::open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).unwrap();
+        let terminal = Arc::new(File::from(terminal));
         let person = File::from(person);
         let typing = tokio::task::spawn_blocking(move || {
             let (mut shown, mut part) = (Vec::new(), [0; 100]);

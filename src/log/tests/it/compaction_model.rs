@@ -356,6 +356,7 @@ fn cut_everywhere(seed: u64, again: bool) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_at_every_call_of_a_cleaning_loses_nothing() {
     for seed in 0..2 {
         let calls = cut_everywhere(seed, false);

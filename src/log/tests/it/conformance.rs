@@ -349,4 +349,10 @@ proptest! {
         let dir = tempfile::tempdir().unwrap();
         run(Arc::new(OsStorage::new()), dir.path(), ops);
     }
+
+    #[test]
+    fn the_log_is_the_model_with_portable_system_calls(ops in prop::collection::vec(op(), 1..80)) {
+        let dir = tempfile::tempdir().unwrap();
+        run(Arc::new(OsStorage::portable()), dir.path(), ops);
+    }
 }

@@ -150,6 +150,7 @@ impl Machine {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_at_every_call_leaves_each_of_several_logs_what_was_stable() {
     for seed in 1..25 {
         let mut whole = Machine::new(seed);

@@ -360,7 +360,7 @@ fn logs_that_are_closed_together_keep_their_first_and_later_epochs() {
     let open = || {
         let mut settings = manager_config(&[folder.path().to_owned()]);
         settings.commit_mode = CommitMode::Threads;
-        LogManager::open(Arc::new(OsStorage), settings, NOW, &|_| config.clone()).unwrap()
+        LogManager::open(Arc::new(OsStorage::new()), settings, NOW, &|_| config.clone()).unwrap()
     };
     for epoch in [3, 5].map(LeaderEpoch) {
         let manager = open();

@@ -126,7 +126,7 @@ fn thousands_of_logs_hold_no_file_open_until_they_are_used() {
     let dir = tempfile::tempdir().unwrap();
     let storage: Arc<dyn Storage> = Arc::new(thalweg_log::storage::OsStorage::new());
     let manager = open(&storage, dir.path(), &small()).unwrap();
-    let open_files = || std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+    let open_files = || std::fs::read_dir("/dev/fd").unwrap().count();
     let before = open_files();
     assert!(manager.get_or_create_many(&wanted(500), NOW).iter().all(Result::is_ok));
     assert!(open_files() < before + 400);
@@ -137,9 +137,18 @@ fn thousands_of_logs_hold_no_file_open_until_they_are_used() {
 
 #[test]
 fn many_written_logs_close_with_a_few_syncs_and_open_without_recovery() {
+    close_and_open_many_logs(OsStorage::new());
+}
+
+#[test]
+fn many_written_logs_open_without_recovery_with_portable_system_calls() {
+    close_and_open_many_logs(OsStorage::portable());
+}
+
+fn close_and_open_many_logs(storage: OsStorage) {
     const LOGS: i32 = 200;
     let folder = tempfile::tempdir().unwrap();
-    let storage: Arc<dyn Storage> = Arc::new(OsStorage::new());
+    let storage: Arc<dyn Storage> = Arc::new(storage);
     let config =
         LogManagerConfig { commit_mode: CommitMode::Threads, ..manager_config(&[folder.path().to_owned()]) };
     let open = || LogManager::open(Arc::clone(&storage), config.clone(), NOW, &|_| small()).unwrap();
@@ -167,9 +176,18 @@ fn many_written_logs_close_with_a_few_syncs_and_open_without_recovery() {
 
 #[test]
 fn many_tiny_logs_close_with_one_new_file_each_and_remember_their_producers() {
+    close_and_open_tiny_logs(OsStorage::new());
+}
+
+#[test]
+fn many_tiny_logs_remember_their_producers_with_portable_system_calls() {
+    close_and_open_tiny_logs(OsStorage::portable());
+}
+
+fn close_and_open_tiny_logs(storage: OsStorage) {
     const LOGS: i32 = 100;
     let folder = tempfile::tempdir().unwrap();
-    let storage: Arc<dyn Storage> = Arc::new(OsStorage::new());
+    let storage: Arc<dyn Storage> = Arc::new(storage);
     let config =
         LogManagerConfig { commit_mode: CommitMode::Threads, ..manager_config(&[folder.path().to_owned()]) };
     for round in 0..3 {
@@ -185,6 +203,10 @@ fn many_tiny_logs_close_with_one_new_file_each_and_remember_their_producers() {
             assert_eq!(records_of(&log).len(), round as usize + 1);
         }
         manager.close(None).unwrap();
+        if storage.begin_batch(folder.path()).unwrap().is_none() {
+            // Without batches, each log closes by itself and writes all its files.
+            continue;
+        }
         let files = storage.list(&folder.path().join("t-7")).unwrap();
         let mut names: Vec<_> = files.into_iter().map(|entry| entry.name).collect();
         names.sort();
