@@ -1,11 +1,12 @@
-//! Data folders of released versions must open completely: records, topics, settings and the groups' offsets.
+//! Data folders of released versions must open completely: records, topics, settings, the groups' offsets,
+//! transactions and access control.
 
 use crate::harness::{Cli, RunningCommand, from_workspace};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The committed offsets in the stored folders are old, and must not expire.
 const OFFSETS_RETENTION: &str = "36500d";
@@ -15,8 +16,12 @@ fn unpack(archive: &Path, into: &Path) {
     tar::Archive::new(zstd::Decoder::new(file).unwrap()).unpack(into).unwrap();
 }
 
+fn json(text: &str) -> Value {
+    serde_json::from_str(text).unwrap()
+}
+
 fn lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    text.lines().map(json).collect()
 }
 
 /// Returns the last value of each key.
@@ -36,59 +41,152 @@ fn settings(described: &str) -> Vec<&str> {
     described.lines().filter(|line| line.starts_with("Topic: ")).collect()
 }
 
-/// Opens a folder and compares its content with `expected`.
-fn check(folder: &Path, expected: &Path, name: &str, more: &[&str]) {
-    let folder = folder.to_str().unwrap();
-    let args =
-        ["dev", "--listen", "127.0.0.1:0", "--offsets-retention", OFFSETS_RETENTION, "--data-dir", folder];
-    let mut dev = RunningCommand::start(&[&args[..], more].concat());
-    let ready = String::from_utf8(dev.line()).unwrap();
-    let endpoint =
-        ready.strip_prefix("ready on ").unwrap_or_else(|| panic!("{ready}: {}", dev.stderr_text()));
-    let cli = |args: &[&str]| Cli::new(args).args(["--bootstrap", endpoint]).run().ok().text();
-    let expected = |file: &str| fs::read_to_string(expected.join(format!("{name}.{file}"))).unwrap();
+/// A version that has stored data in `tests/stored`.
+#[derive(Clone, Copy)]
+struct Release {
+    commit: &'static str,
+    /// Whether the data has transactions and access control.
+    is_secured: bool,
+}
 
-    for topic in ["plain", "codecs", "compacted"] {
-        let wanted = lines(&expected(&format!("{topic}.jsonl")));
-        let consume = ["consume", topic, "--from-beginning", "-o", "json", "--timeout-ms", "3000"];
-        let count = wanted.len().to_string();
-        let all = if topic == "compacted" { vec![] } else { vec!["--max-records", &count] };
-        let mut found = lines(&cli(&[&consume[..], &all].concat()));
-        found.sort_by_key(|record| (record["partition"].as_i64(), record["offset"].as_i64()));
-        if topic == "compacted" {
-            assert!(last_values(&found) == last_values(&wanted), "{name}: {topic}");
-        } else {
-            assert!(found == wanted, "{name}: {topic} has {} records of {}", found.len(), wanted.len());
+/// The releases, from the first to the latest.
+const RELEASES: [Release; 2] =
+    [Release { commit: "6632d19", is_secured: false }, Release { commit: "d6024d5", is_secured: true }];
+
+/// A running `dev` on one stored data folder.
+struct Opened<'a> {
+    /// The folder with the unpacked archives.
+    home: &'a Path,
+    /// The name of the data folder, which is also the beginning of the names of its expected files.
+    name: &'a str,
+    endpoint: String,
+    admin_token: Option<PathBuf>,
+}
+
+impl Opened<'_> {
+    fn file(&self, suffix: &str) -> PathBuf {
+        self.home.join(format!("{}.{suffix}", self.name))
+    }
+
+    fn expected(&self, suffix: &str) -> String {
+        fs::read_to_string(self.file(suffix)).unwrap()
+    }
+
+    fn cli(&self, token: Option<&Path>, args: &[&str]) -> Cli {
+        let cli = Cli::new(args).args(["--bootstrap", &self.endpoint]);
+        let cli = cli.env("XDG_CONFIG_HOME", self.home.join("settings").to_str().unwrap());
+        match token {
+            Some(token) => cli.args(["--token-file", token.to_str().unwrap()]),
+            None => cli,
         }
     }
-    for group in ["billing", "audit"] {
-        let found: Value = serde_json::from_str(&cli(&["group", "describe", group, "-o", "json"])).unwrap();
-        let wanted: Value = serde_json::from_str(&expected(&format!("{group}.json"))).unwrap();
-        assert_eq!(offsets(&found), offsets(&wanted), "{name}: {group}");
+
+    fn admin(&self, args: &[&str]) -> String {
+        self.cli(self.admin_token.as_deref(), args).run().ok().text()
     }
-    assert_eq!(settings(&cli(&["topic", "describe"])), settings(&expected("topics.txt")), "{name}");
-    let health = cli(&["cluster", "health", "--timeout-ms", "30000"]);
-    assert!(health.contains("healthy"), "{name}: {health}");
-    dev.signal(Signal::TERM);
-    assert!(dev.wait().success(), "{name}: {}", dev.stderr_text());
+
+    /// Returns all records of a topic, sorted by partition and offset.
+    fn records(&self, topic: &str, flags: &[&str]) -> Vec<Value> {
+        let consume = ["consume", topic, "--from-beginning", "--until-end", "-o", "json"];
+        let mut found = lines(&self.admin(&[&consume[..], flags].concat()));
+        found.sort_by_key(|record| (record["partition"].as_i64(), record["offset"].as_i64()));
+        found
+    }
+
+    fn check_records(&self, topic: &str, flags: &[&str], file: &str) {
+        let (found, wanted) = (self.records(topic, flags), lines(&self.expected(file)));
+        assert!(found == wanted, "{}.{file}: {} records of {}", self.name, found.len(), wanted.len());
+    }
+
+    fn check_topics_and_groups(&self) {
+        let name = self.name;
+        self.check_records("plain", &[], "plain.jsonl");
+        self.check_records("codecs", &[], "codecs.jsonl");
+        let wanted = last_values(&lines(&self.expected("compacted.jsonl")));
+        assert!(last_values(&self.records("compacted", &[])) == wanted, "{name}: compacted");
+        for group in ["billing", "audit"] {
+            let found = json(&self.admin(&["group", "describe", group, "-o", "json"]));
+            let wanted = json(&self.expected(&format!("{group}.json")));
+            assert_eq!(offsets(&found), offsets(&wanted), "{name}: {group}");
+        }
+        let (found, wanted) = (self.admin(&["topic", "describe"]), self.expected("topics.txt"));
+        assert_eq!(settings(&found), settings(&wanted), "{name}");
+    }
+
+    fn check_transactions(&self) {
+        self.check_records("txn", &["--isolation", "read_uncommitted"], "txn.jsonl");
+        self.check_records("txn", &["--isolation", "read_committed"], "txn-committed.jsonl");
+    }
+
+    fn check_access_control(&self) {
+        for list in ["acl", "role", "quota", "user"] {
+            let found = json(&self.admin(&[list, "list", "-o", "json"]));
+            assert_eq!(found, json(&self.expected(&format!("{list}-list.json"))), "{}: {list}", self.name);
+        }
+        let token = self.file("billing.token");
+        let read = |topic| self.cli(Some(&token), &["consume", topic, "--from-beginning", "-n", "1"]).run();
+        read("plain").ok();
+        let refused = read("codecs");
+        assert!(refused.code == 1 && refused.stderr.contains("PERMISSION_DENIED"), "{}", refused.stderr);
+        let password = self.home.join("alice.password");
+        let login = ["login", "--user", "alice", "--password-file", password.to_str().unwrap()];
+        self.cli(None, &login).run().ok();
+        self.cli(None, &["logout"]).run().ok();
+    }
+}
+
+/// Opens a data folder of a release, and compares its content with what the release said of it.
+fn check(release: Release, name: &str, flags: &[&str]) {
+    let home = tempfile::tempdir().unwrap();
+    let (home, stored) = (home.path(), from_workspace(Path::new("tests/stored")).join(release.commit));
+    unpack(&stored.join("data.tar.zst"), home);
+    unpack(&stored.join("expected.tar.zst"), home);
+    let (folder, admin_token) = (home.join(name), release.is_secured.then(|| home.join("admin.token")));
+    let mut args = vec!["dev", "--listen", "127.0.0.1:0", "--offsets-retention", OFFSETS_RETENTION];
+    args.extend(["--data-dir", folder.to_str().unwrap()]);
+    if let Some(token) = &admin_token {
+        args.extend(["--access-control", "required", "--admin-token-file", token.to_str().unwrap()]);
+    }
+    args.extend(flags);
+    // Open it twice: the second time with the files that this version has written.
+    for _ in 0..2 {
+        let mut dev = RunningCommand::start(&args);
+        let ready = String::from_utf8(dev.line()).unwrap();
+        let endpoint =
+            ready.strip_prefix("ready on ").unwrap_or_else(|| panic!("{ready}: {}", dev.stderr_text()));
+        let opened = Opened { home, name, endpoint: endpoint.to_owned(), admin_token: admin_token.clone() };
+        let health = opened.admin(&["cluster", "health", "--timeout-ms", "30000"]);
+        assert!(health.contains("healthy"), "{name}: {health}");
+        opened.check_topics_and_groups();
+        if release.is_secured {
+            opened.check_transactions();
+            opened.check_access_control();
+        }
+        dev.signal(Signal::TERM);
+        assert!(dev.wait().success(), "{name}: {}", dev.stderr_text());
+    }
 }
 
 #[test]
-fn data_of_released_versions_opens_completely() {
-    let released = from_workspace(Path::new("tests/stored"));
-    for version in
-        fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir())
-    {
-        let home = tempfile::tempdir().unwrap();
-        unpack(&version.join("data.tar.zst"), home.path());
-        unpack(&version.join("expected.tar.zst"), home.path());
-        for (name, more) in
-            [("clean", &[][..]), ("killed", &[]), ("cluster", &["--brokers", "3", "--controllers", "3"])]
-        {
-            // Open it twice: the second time with the files that this version has written.
-            for _ in 0..2 {
-                check(&home.path().join(name), home.path(), name, more);
-            }
-        }
+fn a_killed_server_of_the_latest_release_opens_completely() {
+    check(RELEASES[RELEASES.len() - 1], "killed", &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_data_of_released_versions_opens_completely() {
+    for release in RELEASES {
+        check(release, "clean", &[]);
+        check(release, "killed", &[]);
+        check(release, "cluster", &["--brokers", "3", "--controllers", "3"]);
     }
+}
+
+#[test]
+fn every_stored_release_has_a_test() {
+    let entries = fs::read_dir(from_workspace(Path::new("tests/stored"))).unwrap().map(Result::unwrap);
+    let mut stored: Vec<_> =
+        entries.filter(|entry| entry.path().is_dir()).map(|entry| entry.file_name()).collect();
+    stored.retain(|name| RELEASES.iter().all(|release| name != release.commit));
+    assert_eq!(stored, [""; 0], "add these folders to RELEASES");
 }
