@@ -1,5 +1,8 @@
 # Commands for developers. `just` lists them.
 
+# The tests of the whole system, on the build that `just long` uses too.
+optimised := "cargo test --release -p thalweg-tests --features planted-bugs"
+
 default:
     @just --list
 
@@ -11,6 +14,7 @@ check:
     buf lint
     for released in tests/released/*.binpb; do buf breaking --against "$released" || exit 1; done
     cargo deny check bans licenses sources
+    scripts/lint
 
 # Fix formatting and simple clippy warnings
 fix:
@@ -21,83 +25,35 @@ fix:
 protos:
     cargo run -p thalweg-proto-generator
 
-# Run all tests
+# Run the quick tests
 test:
     cargo test --workspace
 
-# Send real log files through the real program: `just logs ~/logs/*.log`
-logs +FILES:
-    cargo build --release
-    THALWEG_TEST_LOGS="{{FILES}}" THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --release -- real_logs
+# Run the slow tests, the checks and the examples too, as CI does
+gate:
+    .ci/run
 
-# Run the micro-benchmarks, then all benchmarks of docs/reference/performance.md against a new broker
-bench:
+# Run the remaining tests, on a release build
+long:
+    .ci/long
+
+# Run all benchmarks against new servers, or those with these names: `just bench tls groups`
+bench *ARGS:
+    cargo build --release
+    scripts/bench {{ARGS}}
+
+# Run the micro-benchmarks of record batches, the metadata and the log
+micro-bench:
     cargo bench -p thalweg-core -p thalweg-log -- --quick
-    cargo build --release
-    scripts/bench
 
-# Run the benchmarks of a replicated cluster against three new controllers and three new brokers
-bench-cluster *ARGS:
-    cargo build --release
-    scripts/bench-cluster "" {{ARGS}}
+# Build the container image and try it (needs Docker)
+check-image:
+    cargo build --profile image --locked
+    scripts/check-image target/image/thalweg
 
 # Run the property tests with other random inputs than CI: `just properties 7`
 properties seed:
     PROPTEST_RNG_SEED={{seed}} cargo test --workspace --lib --tests
-
-# Run the simulation with faults for this number of minutes, and print the anomalies
-soak minutes="30" first_seed="1000":
-    THALWEG_SIM_MINUTES={{minutes}} THALWEG_SIM_FIRST_SEED={{first_seed}} cargo test -p thalweg-tests --release --test simulation -- --exact no_seed_shows_an_anomaly --nocapture
-
-# Repeat one seed of the simulation and show the log of the services: `just replay 14 debug`
-replay seed show="info":
-    THALWEG_SIM_SEED={{seed}} THALWEG_SIM_SHOW={{show}} cargo test -p thalweg-tests --test simulation -- --exact one_run --nocapture
-
-# Kill a broker under load, for this number of rounds
-kill-rounds rounds="20":
-    cargo build --release
-    THALWEG_KILL_ROUNDS={{rounds}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --release --test cluster -- kill_rounds --nocapture
-
-# Measure how long partitions have no leader when brokers and controllers are killed or stopped
-failover rounds="20":
-    cargo build --release
-    THALWEG_FAILOVER_ROUNDS={{rounds}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- failover --nocapture
-
-# Kill coordinators and brokers while a consumer group reads, for this number of rounds
-group-rounds rounds="20":
-    cargo build --release
-    THALWEG_GROUP_KILL_ROUNDS={{rounds}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- groups::kills --nocapture
-
-# Kill servers, and a program that copies records in transactions, this number of times
-transaction-kills kills="20":
-    examples/python/run.sh --build
-    cargo build --release
-    THALWEG_TRANSACTION_KILLS={{kills}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- transactions::kills --nocapture
-
-# Measure how long readers wait for this number of open transactions after a kill of their coordinator
-transaction-takeover transactions="1000":
-    cargo build --release
-    THALWEG_OPEN_TRANSACTIONS={{transactions}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- transactions::takeover --nocapture
-
-# Measure how long a consumer group has no coordinator after a kill, with this number of offsets in its shard
-takeover rounds="20" offsets="100000":
-    cargo build --release
-    THALWEG_GROUP_KILL_ROUNDS={{rounds}} THALWEG_GROUP_OFFSETS={{offsets}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- groups::takeover --nocapture
-
-# Run the benchmarks of consumer groups against new servers
-bench-groups *ARGS:
-    cargo build --release
-    scripts/bench-groups {{ARGS}}
-
-# Measure how log compaction affects a producer
-bench-cleaner *ARGS:
-    cargo build --release
-    scripts/bench-cleaner {{ARGS}}
-
-# Measure the creation, memory and failover of many partitions on three brokers
-many partitions="10000":
-    cargo build --release
-    THALWEG_MANY_PARTITIONS={{partitions}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- many:: --nocapture
 
 # Run a fuzz target (needs a nightly toolchain and cargo-fuzz)
 fuzz target="batch_check" seconds="60":
@@ -107,12 +63,51 @@ fuzz target="batch_check" seconds="60":
 python:
     examples/python/run.sh
 
+# Run the simulation with faults for this number of minutes, and print the anomalies
+soak minutes="30" first_seed="1000":
+    THALWEG_SIM_MINUTES={{minutes}} THALWEG_SIM_FIRST_SEED={{first_seed}} {{optimised}} --test simulation -- --include-ignored --nocapture no_seed_shows_an_anomaly
+
+# Repeat one seed of the simulation and show the log of the services: `just replay 14 debug`
+replay seed show="info":
+    THALWEG_SIM_SEED={{seed}} THALWEG_SIM_SHOW={{show}} {{optimised}} --test simulation -- --include-ignored --nocapture one_run
+
+# Send real log files through the real program: `just logs ~/logs/*.log`
+logs +FILES:
+    THALWEG_TEST_LOGS="{{FILES}}" {{optimised}} --test cluster -- --include-ignored --nocapture real_logs
+
+# Kill a broker under load, for this number of rounds
+kill-rounds rounds="20":
+    THALWEG_KILL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture kill_rounds
+
+# Measure how long partitions have no leader when brokers and controllers are killed or stopped (needs root)
+failover rounds="20":
+    THALWEG_FAILOVER_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture replicated::failover
+
+# Kill coordinators and brokers while a consumer group reads, for this number of rounds
+group-rounds rounds="20":
+    THALWEG_GROUP_KILL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture groups::kills
+
+# Kill servers, and a program that copies records in transactions, this number of times
+transaction-kills kills="20":
+    examples/python/run.sh --build
+    THALWEG_TRANSACTION_KILLS={{kills}} {{optimised}} --test cluster -- --include-ignored --nocapture transactions::kills
+
+# Measure how long readers wait for this number of open transactions after a kill of their coordinator
+transaction-takeover transactions="1000":
+    THALWEG_OPEN_TRANSACTIONS={{transactions}} {{optimised}} --test cluster -- --include-ignored --nocapture transactions::takeover
+
+# Measure how long a consumer group has no coordinator after a kill, with this number of offsets in its shard
+takeover rounds="20" offsets="100000":
+    THALWEG_GROUP_KILL_ROUNDS={{rounds}} THALWEG_GROUP_OFFSETS={{offsets}} {{optimised}} --test cluster -- --include-ignored --nocapture groups::takeover
+
+# Measure the creation, memory and failover of many partitions on three brokers
+many partitions="10000":
+    THALWEG_MANY_PARTITIONS={{partitions}} {{optimised}} --test cluster -- --include-ignored --nocapture many::
+
 # Restart every process of a cluster under load, one after the other, for this number of rounds
 roll rounds="5":
-    cargo build --release
-    THALWEG_ROLL_ROUNDS={{rounds}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- rolling::a_rolling_restart --nocapture
+    THALWEG_ROLL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_restart
 
 # Upgrade a cluster under load from an older version: `just upgrade-from path/to/old/thalweg`
 upgrade-from old:
-    cargo build --release
-    THALWEG_OLD_BINARY={{old}} THALWEG_TEST_BINARY=target/release/thalweg cargo test -p thalweg-tests --test cluster -- rolling::a_rolling_upgrade --nocapture
+    THALWEG_OLD_BINARY={{old}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_upgrade

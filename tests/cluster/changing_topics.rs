@@ -186,6 +186,7 @@ fn consume(dev: &Dev, more: &[&str]) -> (Vec<String>, String) {
 /// The group has no members while its topic changes. Its next member would start at the end without a
 /// committed offset.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_stopped_group_misses_no_record_of_a_changed_topic() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
@@ -202,6 +203,7 @@ async fn a_stopped_group_misses_no_record_of_a_changed_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn deleted_records_are_reported_and_do_not_count_as_lag() {
     let dev = Dev::start();
     let (api, bootstrap) = (Api::connect(&dev).await, dev.addr().to_string());
@@ -235,6 +237,7 @@ async fn deleted_records_are_reported_and_do_not_count_as_lag() {
 /// The member is killed and its topic is created again. A new process with the same instance id takes over
 /// the partitions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_static_member_returns_to_a_recreated_topic() {
     let dev = Dev::start();
     let (api, bootstrap) = (Api::connect(&dev).await, dev.addr().to_string());

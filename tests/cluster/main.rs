@@ -1,5 +1,8 @@
 //! Black-box tests. They run the real program in separate processes, and use its command line and plain gRPC.
 //!
+//! A test that takes more than about 3 seconds is ignored as `slow`, unless it is the only one of its feature.
+//! `docs/internals/testing.md` says which command runs it.
+//!
 //! | variable | what it does |
 //! |---|---|
 //! | `THALWEG_TEST_BINARY` | path of the program to test, instead of the one built with these tests |
@@ -12,7 +15,7 @@
 //! | `THALWEG_FAILOVER_ROUNDS` | number of measurements of each kind in `failover`, by default 1 |
 //! | `THALWEG_MANY_PARTITIONS` | number of partitions in the test with many partitions, by default 300 |
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process in `rolling`, by default 1 |
-//! | `THALWEG_OLD_BINARY` | path of an older version for the upgrade test, which is skipped if unset |
+//! | `THALWEG_OLD_BINARY` | path of an older version for the upgrade test |
 //! | `THALWEG_TEST_KEEP` | keeps the folders of clusters, including the logs of their processes |
 //! | `THALWEG_TEST_LOG_LEVEL` | log level of the processes, by default info |
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -58,6 +58,7 @@ async fn check(api: &Api, some: &[i32]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_with_few_files_writes_to_more_partitions_and_stops_cleanly() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().to_str().unwrap();

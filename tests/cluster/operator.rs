@@ -131,6 +131,7 @@ fn replicas_of(cluster: &Cluster, id: i64) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn topics_and_brokers_follow_their_resources() {
     let kubernetes = Kubernetes::start();
     let mut cluster = Cluster::start_with(Setup { controllers: 1, ..Setup::default() });

@@ -16,26 +16,31 @@ const SEPARATOR: &str = " ";
 const IDLE_MS: &str = "1500";
 
 #[test]
+#[ignore = "slow"]
 fn real_logs_plain() {
     round_trip("none");
 }
 
 #[test]
+#[ignore = "slow"]
 fn real_logs_gzip() {
     round_trip("gzip");
 }
 
 #[test]
+#[ignore = "slow"]
 fn real_logs_snappy() {
     round_trip("snappy");
 }
 
 #[test]
+#[ignore = "slow"]
 fn real_logs_lz4() {
     round_trip("lz4");
 }
 
 #[test]
+#[ignore = "slow"]
 fn real_logs_zstd() {
     round_trip("zstd");
 }

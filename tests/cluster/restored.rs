@@ -58,6 +58,7 @@ fn topic_ids(cluster: &Cluster) -> Vec<(Value, Value)> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restoring_old_controllers_under_running_brokers_loses_nothing() {
     let mut cluster = Cluster::start();
     cluster.create_topic("old", 1, &[]);
@@ -114,6 +115,7 @@ fn restoring_old_controllers_under_running_brokers_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restoring_two_of_three_controllers_loses_nothing() {
     let mut cluster = Cluster::start();
     cluster.create_topic("old", 1, &[]);
@@ -155,6 +157,7 @@ fn restoring_two_of_three_controllers_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_controllers_are_recovered_from_the_brokers() {
     let mut cluster = Cluster::with_groups();
     cluster.create_topic("t", 1, &["retention.ms=123456789"]);

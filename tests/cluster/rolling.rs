@@ -119,6 +119,7 @@ fn check(cluster: &Cluster, load: Load, readers: Readers) -> Times {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_loses_and_duplicates_nothing() {
     let mut cluster = start(None);
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
@@ -139,11 +140,9 @@ fn a_rolling_restart_loses_and_duplicates_nothing() {
 }
 
 #[test]
+#[ignore = "long: needs a released version in THALWEG_OLD_BINARY"]
 fn a_rolling_upgrade_loses_and_duplicates_nothing() {
-    let Some(old) = std::env::var_os("THALWEG_OLD_BINARY") else {
-        println!("skipped: THALWEG_OLD_BINARY is not set");
-        return;
-    };
+    let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
     let old = from_workspace(Path::new(&old)).canonicalize().expect("THALWEG_OLD_BINARY is a file");
     let new = program_under_test();
     let mut cluster = start(Some(old.clone()));
@@ -153,44 +152,55 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     std::thread::sleep(CALM);
     load.begin("the upgrade");
     let before = level(&cluster);
-    let order = order(&cluster);
-    for process in order {
+    for process in order(&cluster) {
         restart(&mut cluster, process, Some(&new));
-        if matches!(process, Process::Broker(3)) {
+        if before < NEWEST && matches!(process, Process::Broker(3)) {
             // The coordinators are the last processes that do not support the new level.
             let refused = cluster.cli(&["cluster", "features", "upgrade"]).run();
             assert_eq!(refused.code, 1, "{}", refused.text());
             for expected in ["coordinator 1 supports level", "coordinator 2 supports level"] {
                 assert!(refused.stderr.contains(expected), "{}", refused.stderr);
             }
-            transactions::are_refused(&cluster);
+        }
+        if matches!(process, Process::Broker(3)) {
+            transactions::follow_the_level(&cluster, before, "with-old-coordinators");
         }
     }
     assert_eq!(level(&cluster), before, "the level is unchanged");
-    let would = cluster.cli(&["cluster", "features", "upgrade", "--dry-run"]).run().ok();
-    let expected = format!("can be raised from {before} to {NEWEST}");
-    assert!(would.text().contains(&expected), "{}", would.text());
-    assert_eq!(level(&cluster), before, "a dry run changes nothing");
-    transactions::are_refused(&cluster);
+    if before < NEWEST {
+        let would = cluster.cli(&["cluster", "features", "upgrade", "--dry-run"]).run().ok();
+        let expected = format!("can be raised from {before} to {NEWEST}");
+        assert!(would.text().contains(&expected), "{}", would.text());
+        assert_eq!(level(&cluster), before, "a dry run changes nothing");
+    }
+    transactions::follow_the_level(&cluster, before, "at-the-old-level");
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
-    transactions::work(&cluster);
+    transactions::follow_the_level(&cluster, NEWEST, "at-the-new-level");
     old_clients::work(&cluster, &old);
 
-    // Older versions are refused after the upgrade, with an error that explains it.
     for process in [Process::Coordinator(1), Process::Broker(1)] {
-        let server = server_of(&mut cluster, process);
-        server.stop_within(BROKER_GRACE);
-        server.set_program(Some(old.clone()));
-        server.spawn();
-        // Some versions stop at once, others only after some time.
-        let expected = format!("is at feature level {NEWEST}");
-        eventually("an old version is refused", || server.stderr_tail().contains(&expected).then_some(()));
-        server.kill();
-        server.set_program(Some(new.clone()));
-        server.start();
-        cluster.cli(&["cluster", "health", "--timeout-ms", WHOLE_AGAIN_MS]).run().ok();
+        if before < NEWEST {
+            // Versions without the new level are refused, with an error that explains it.
+            let server = server_of(&mut cluster, process);
+            server.stop_within(BROKER_GRACE);
+            server.set_program(Some(old.clone()));
+            server.spawn();
+            // Some versions stop at once, others only after some time.
+            let expected = format!("is at feature level {NEWEST}");
+            eventually("an old version is refused", || {
+                server.stderr_tail().contains(&expected).then_some(())
+            });
+            server.kill();
+            server.set_program(Some(new.clone()));
+            server.start();
+            cluster.cli(&["cluster", "health", "--timeout-ms", WHOLE_AGAIN_MS]).run().ok();
+        } else {
+            // The level has not changed, so the older version can return.
+            restart(&mut cluster, process, Some(&old));
+            restart(&mut cluster, process, Some(&new));
+        }
     }
     let lowered = cluster.cli(&["cluster", "features", "upgrade", "--level", "1"]).run();
     assert_eq!(lowered.code, 1);

@@ -51,6 +51,7 @@ fn a_cluster_works_with_tls_on_every_port() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_learn_why_tls_fails() {
     let (certificates, foreign) = (Certificates::new(), Certificates::new());
     let dev = dev(&certificates, &[]);
@@ -70,13 +71,18 @@ fn clients_learn_why_tls_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replaced_certificates_are_used_without_a_restart() {
     let (certificates, old) = (Certificates::new(), tempfile::NamedTempFile::new().unwrap());
     std::fs::copy(certificates.path("ca.crt"), old.path()).unwrap();
     let old = old.path().to_str().unwrap();
     let metrics = format!("127.0.0.1:{}", free_ports(1)[0]);
-    let metrics_port = [("THALWEG_METRICS_LISTEN", metrics.as_str()), ("THALWEG_METRICS_TLS", "required")];
-    let mut dev = dev(&certificates, &metrics_port);
+    let settings = [
+        ("THALWEG_METRICS_LISTEN", metrics.as_str()),
+        ("THALWEG_METRICS_TLS", "required"),
+        ("THALWEG_TLS_RELOAD_INTERVAL", "200ms"),
+    ];
+    let mut dev = dev(&certificates, &settings);
     let health = |ca: &str| Cli::new(&["health", &metrics, "--tls-ca-file", ca]).run();
     health(old).ok();
     let list = |dev: &Dev, ca: &str| dev.cli(&["topic", "list", "--tls-ca-file", ca]).run();
@@ -122,6 +128,7 @@ fn unusable_files_are_refused_at_the_start() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_are_never_logged() {
     let certificates = Certificates::new();
     certificates.create(&["create-client", "writer"]);

@@ -5,10 +5,11 @@ use crate::harness::{Certificates, RunningCommand};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::time::{Duration, SystemTime};
 
-/// A little more than the interval at which clients check their TLS files.
-const FILES_CHECKED: Duration = Duration::from_secs(12);
+/// A little more than the interval at which the readers check their TLS files.
+const FILES_CHECKED: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "slow"]
 fn a_reader_needs_a_new_certificate_when_its_old_one_expires() {
     // `thalweg cert` creates no certificates for seconds, so the clients have a CA of their own.
     let mut params = CertificateParams::default();
@@ -43,7 +44,7 @@ fn a_reader_needs_a_new_certificate_when_its_old_one_expires() {
             (secured.dev.addr().to_string(), files.path(file), files.path("client.key"));
         let consume = ["consume", "events", "--from-beginning", "--bootstrap", &bootstrap];
         let tls = ["--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key];
-        RunningCommand::start(&[&consume[..], &tls].concat())
+        RunningCommand::start(&[&consume[..], &tls, &["--tls-reload-interval", "1s"]].concat())
     };
 
     // On a slow machine, the readers may need more time to start.

@@ -75,6 +75,7 @@ fn call_server_with(
 
 /// Bug s14: credentials were sent before the host name was checked.
 #[test]
+#[ignore = "slow"]
 fn s14_no_token_is_sent_to_a_server_with_another_name() {
     let files = Certificates::new();
     let authority = Authority::trusted_by(&files);

@@ -61,6 +61,7 @@ fn bomb(codec: Compression, packed: &[u8]) -> bytes::Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn bombs_are_refused_within_bounded_memory() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

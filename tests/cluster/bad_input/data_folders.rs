@@ -60,6 +60,7 @@ async fn a_folder_of_another_cluster_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn a_folder_of_another_node_or_a_newer_format_is_refused() {
     let (mut dev, mut canary) = stopped().await;
     let path = dev.data_dir().join("logs").join("meta.properties");

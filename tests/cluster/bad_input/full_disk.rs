@@ -10,9 +10,10 @@ use tonic::Code;
 const VALUE: usize = 200_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs root, to mount a small disk"]
 async fn a_full_disk_refuses_appends_and_recovers() {
     let mount_point = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(mount_point.path()) else { return };
+    let disk = SmallDisk::mount(mount_point.path());
     let mut dev = Dev::start_with(tempfile::tempdir().unwrap(), disk.path().join("data"));
     let api = Api::connect(&dev).await;
     api.create_topic("t", 1, &[("segment.bytes", "1048576")]).await;
@@ -64,9 +65,10 @@ async fn a_full_disk_refuses_appends_and_recovers() {
 
 /// The controller and the broker share the disk, so each command needs space on it too.
 #[test]
+#[ignore = "needs root, to mount a small disk"]
 fn a_full_disk_is_freed_by_deleting_a_topic() {
     let mount_point = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(mount_point.path()) else { return };
+    let disk = SmallDisk::mount(mount_point.path());
     let dev = Dev::start_with(tempfile::tempdir().unwrap(), disk.path().join("data"));
     dev.cli(&["topic", "create", "large", "--config", "file.delete.delay.ms=0"]).run().ok();
     dev.cli(&["topic", "create", "kept"]).run().ok();

@@ -34,6 +34,7 @@ const MAX_GROWTH: u64 = (2 * 2 * 64 + CONNECTIONS as u64 * 32 + 64) << 20;
 const LARGE: usize = 900_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn half_messages_cost_bounded_memory_and_keep_nobody_out() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

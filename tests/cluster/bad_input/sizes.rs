@@ -40,6 +40,7 @@ async fn batches_above_max_message_bytes_are_refused() {
 
 /// Together the records are larger than the memory for incomplete requests.
 #[test]
+#[ignore = "slow"]
 fn records_as_large_as_a_topic_allows_are_written_at_the_same_time() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t", "--config", "max.message.bytes=64MiB"]).run().ok();

@@ -37,6 +37,7 @@ fn every_benchmark_prints_json() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_transaction_benchmark_compares_each_case() {
     let dev = Dev::start();
     let args =
@@ -61,6 +62,7 @@ fn the_transaction_benchmark_compares_each_case() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_group_benchmark_prints_json() {
     let dev = Dev::start();
     let bench = |args: &[&str]| -> Value {
@@ -95,6 +97,7 @@ fn every_group_benchmark_prints_json() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scale_benchmark_measures_each_size_and_leaves_no_topic() {
     let dev = Dev::start_with_variables(vec![("THALWEG_CLEANER_BACKOFF", "100ms".to_owned())]);
     let args = [

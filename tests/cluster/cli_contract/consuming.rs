@@ -11,6 +11,7 @@ fn ten_lines(dev: &Dev) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn start_and_end_follow_the_flags() {
     let dev = Dev::start();
     ten_lines(&dev);

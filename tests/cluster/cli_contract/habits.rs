@@ -80,6 +80,7 @@ fn the_last_records_are_printed_and_the_command_stops_at_the_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_can_require_a_number_of_records() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
@@ -296,6 +297,7 @@ fn a_group_can_read_to_the_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hints_name_the_flag_that_helps() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "events"]).run().ok();

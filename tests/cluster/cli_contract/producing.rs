@@ -91,6 +91,7 @@ fn refused_commands_exit_with_1_and_a_hint() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exported_json_records_can_be_written_again() {
     let dev = Dev::start();
     let exported = |topic: &str| {

@@ -128,6 +128,7 @@ fn an_open_transaction_is_listed_and_can_be_aborted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
     let mut dev = Dev::start();
     dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();

@@ -98,6 +98,7 @@ fn wrong_usage_found_at_run_time_exits_with_2() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unreachable_server_exits_with_1_and_a_hint() {
     // Bind a port and close it again, so that nobody listens on it.
     let addr = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();

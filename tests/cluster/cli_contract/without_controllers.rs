@@ -15,6 +15,7 @@ fn check_refused(cluster: &Cluster, commands: &[&[&str]]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_without_a_leading_controller_name_the_cause() {
     let mut cluster = Cluster::start_with(Setup { brokers: 1, ..Setup::default() });
     cluster.cli(&["topic", "create", "t"]).run().ok();

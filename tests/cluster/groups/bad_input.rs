@@ -358,6 +358,7 @@ async fn a_group_with_members_cannot_be_changed_by_others() {
 /// Without a coordinator, calls are refused with a retriable error. They succeed when a coordinator has
 /// started.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn without_a_coordinator_calls_are_refused_as_retriable() {
     let mut cluster = Cluster::start_with(Setup {
         controllers: 1,

@@ -105,6 +105,7 @@ fn offsets_change_only_with_execute() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_and_offsets_can_be_deleted() {
     let (dev, bootstrap) = read_once();
     let text = dev.cli(&["group", "delete-offsets", GROUP, "--topic", "t:1"]).run().ok().text();

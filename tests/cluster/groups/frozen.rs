@@ -11,6 +11,7 @@ const TOPIC: &str = "events";
 const GROUP: &str = "frozen";
 
 #[test]
+#[ignore = "slow"]
 fn catalogue_22_a_member_that_wakes_up_after_its_session_cannot_put_offsets_back() {
     let dev = Dev::start();
     let bootstrap = dev.addr().to_string();

@@ -17,6 +17,7 @@ fn with_a_group() -> Dev {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_internal_topic_is_decoded_on_request() {
     let dev = with_a_group();
     let plain = dev.cli(&["consume", INTERNAL, "--from-beginning"]).run();

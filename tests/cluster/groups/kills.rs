@@ -46,6 +46,7 @@ impl Fault {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_survives_kills_of_coordinators_and_brokers() {
     let mut cluster = Cluster::with_groups();
     let mut random = Random::from_env("THALWEG_KILL_SEED");

@@ -9,6 +9,7 @@ fn lines(what: &str, count: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_get_the_records_that_replace_lost_ones() {
     let mut cluster = Cluster::with_groups();
     cluster.cli(&["topic", "create", TOPIC, "--replication-factor", "2"]).run().ok();

@@ -28,6 +28,7 @@ fn partitions_of(group: &serde_json::Value, member: &str) -> Vec<i32> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rebalances_move_only_the_necessary_partitions() {
     let dev = Dev::start();
     let bootstrap = dev.addr().to_string();
@@ -113,6 +114,7 @@ fn rebalances_move_only_the_necessary_partitions() {
 
 /// With more members than partitions, the additional members are idle and report it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn of_twenty_members_on_six_partitions_fourteen_idle() {
     let dev = Dev::start();
     let bootstrap = dev.addr().to_string();

@@ -16,6 +16,7 @@ fn consume(dev: &Dev, more: &[&str]) -> String {
 
 /// The member starts at the end and prints nothing. Its position must be committed nevertheless.
 #[test]
+#[ignore = "slow"]
 fn a_member_that_printed_nothing_commits_its_position() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", TOPIC]).run().ok();
@@ -28,6 +29,7 @@ fn a_member_that_printed_nothing_commits_its_position() {
 /// The reader of the output is slower than the group's `--max-poll-interval-ms`. The member must still react
 /// to a stop signal, and the next member must continue at its position.
 #[test]
+#[ignore = "slow"]
 fn a_slow_reader_of_the_output_gets_every_record_once() {
     const RECORDS: i64 = 20_000;
     let dev = Dev::start();
@@ -69,6 +71,7 @@ fn a_slow_reader_of_the_output_gets_every_record_once() {
 
 /// If nobody reads the output, the member cannot leave cleanly, but a second signal must end it.
 #[test]
+#[ignore = "slow"]
 fn a_second_signal_ends_a_blocked_member() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", TOPIC]).run().ok();
@@ -92,6 +95,7 @@ fn a_second_signal_ends_a_blocked_member() {
 
 /// The unread records are deleted. The next member starts at the end, where no record arrives for now.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_lost_position_is_reset_once() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 const TOPIC: &str = "logs";
 
 #[test]
+#[ignore = "slow"]
 fn each_group_reads_every_line_once() {
     let cluster = Cluster::with_groups();
     let bootstrap = cluster.bootstrap();

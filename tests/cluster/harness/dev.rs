@@ -168,11 +168,7 @@ impl Dev {
 
     /// Returns the resident memory of the process, in bytes.
     pub fn resident_bytes(&self) -> u64 {
-        let pid = self.pid();
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a process has a VmRSS");
-        let kib: u64 = line.split_whitespace().nth(1).and_then(|number| number.parse().ok()).unwrap();
-        kib * 1024
+        super::resident_bytes(self.pid())
     }
 
     /// Returns the last part of standard error.

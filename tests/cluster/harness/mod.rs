@@ -13,6 +13,7 @@ mod groups;
 mod lines;
 mod logs;
 mod member;
+mod memory;
 mod namespaces;
 mod ports;
 mod random;
@@ -33,6 +34,7 @@ pub use groups::{OffsetWatch, assigned, await_group, await_sizes, group_json, ow
 pub use lines::{Consumed, Sent, consumed, count_each, dump_format, log_like_files, split_lines};
 pub use logs::{dump_verify_all, log_files, partition_dir, segments};
 pub use member::Member;
+pub use memory::resident_bytes;
 pub use namespaces::Namespaces;
 pub use ports::free_ports;
 pub use random::Random;

@@ -22,8 +22,12 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Creates the namespaces. Returns an error message if this machine does not allow it.
-    pub fn make(brokers: &[i32]) -> Result<Namespaces, String> {
+    /// Creates the namespaces. This needs root and the command `ip`.
+    pub fn make(brokers: &[i32]) -> Namespaces {
+        Namespaces::try_make(brokers).expect("this test needs root and ip, for network namespaces")
+    }
+
+    fn try_make(brokers: &[i32]) -> Result<Namespaces, String> {
         let pid = std::process::id();
         let name = format!("tw{pid}-{}", MADE.fetch_add(1, Ordering::Relaxed));
         let subnet = format!("10.{}.{}", 64 + (pid >> 8) % 128, pid % 256);

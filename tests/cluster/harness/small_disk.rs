@@ -12,21 +12,13 @@ const DISK: &str = "size=64m";
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Returns `None` if mounting is not permitted.
-    pub fn mount(at: &Path) -> Option<SmallDisk> {
+    /// Mounts the disk. This needs root.
+    pub fn mount(at: &Path) -> SmallDisk {
         std::fs::create_dir_all(at).unwrap();
         let output = Command::new("mount").args(["-t", "tmpfs", "-o", DISK, "tmpfs"]).arg(at).output();
-        match output {
-            Ok(output) if output.status.success() => Some(SmallDisk(at.to_owned())),
-            Ok(output) => {
-                println!("skipped: no small disk: {}", String::from_utf8_lossy(&output.stderr).trim());
-                None
-            }
-            Err(error) => {
-                println!("skipped: no small disk: {error}");
-                None
-            }
-        }
+        let output = output.expect("this test needs the command mount");
+        assert!(output.status.success(), "this test needs root: {}", String::from_utf8_lossy(&output.stderr));
+        SmallDisk(at.to_owned())
     }
 
     /// Returns the folder.

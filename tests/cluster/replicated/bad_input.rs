@@ -14,6 +14,7 @@ fn reassign(topic: &str, replicas: &[i32]) -> v1::ReassignPartitionsRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn invalid_replicas_are_refused() {
     let cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);
@@ -60,6 +61,7 @@ async fn invalid_replicas_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_duplicate_broker_id_is_refused() {
     let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
     let endpoint = cluster.endpoint(1).to_owned();
@@ -104,6 +106,7 @@ fn folders_and_brokers_of_another_cluster_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_stale_broker_epoch_is_refused() {
     let mut cluster = Cluster::start();
     let epoch_of = |cluster: &Cluster| cluster.describe_cluster()["brokers"][0]["epoch"].as_i64().unwrap();
@@ -141,6 +144,7 @@ async fn the_last_voter_cannot_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_controller_with_other_voters_does_not_disturb_the_group() {
     let mut cluster = Cluster::start_with(Setup { brokers: 1, ..Setup::default() });
     let term = cluster.describe_cluster()["controller_term"].as_u64().unwrap();

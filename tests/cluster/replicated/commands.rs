@@ -4,6 +4,7 @@ use crate::harness::{Cluster, RunningCommand, Setup, eventually};
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow"]
 fn cluster_commands_report_all_problems() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 6, &[]);
@@ -56,6 +57,7 @@ fn cluster_commands_report_all_problems() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_leading_controller_the_error_names_the_controllers() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);
@@ -109,6 +111,7 @@ fn reassigned_replicas_move_and_preferred_leaders_return() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn any_single_broker_is_enough_for_bootstrap() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 6, &[]);
@@ -132,6 +135,7 @@ fn any_single_broker_is_enough_for_bootstrap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dev_runs_several_nodes_in_one_process() {
     let home = tempfile::tempdir().unwrap();
     let folder = home.path().join("data");

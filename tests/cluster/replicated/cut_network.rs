@@ -6,14 +6,9 @@ use crate::harness::{
 use std::time::Duration;
 
 #[test]
+#[ignore = "needs root and ip, for network namespaces"]
 fn a_disconnected_leader_acknowledges_nothing_and_truncates_its_log() {
-    let namespaces = match Namespaces::make(&[1, 2, 3]) {
-        Ok(namespaces) => namespaces,
-        Err(why) => {
-            println!("skipped: this machine does not allow network namespaces: {why}");
-            return;
-        }
-    };
+    let namespaces = Namespaces::make(&[1, 2, 3]);
     let mut cluster = Cluster::start_in(Setup::default(), namespaces.places());
     cluster.create_topic("t", 3, &[]);
     let hub = cluster.namespace();

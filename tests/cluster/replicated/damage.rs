@@ -36,6 +36,7 @@ fn segments(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_lost_by_the_last_in_sync_replica_are_restored_from_others() {
     let harms: [(&str, Damage); 3] = [
         ("its partition's folder is gone", |folder| {
@@ -79,6 +80,7 @@ fn records_lost_by_the_last_in_sync_replica_are_restored_from_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_files_are_deleted_while_it_runs_stops_and_gets_them_back() {
     let harms: [Damage; 2] = [
         // A deletion could fail, because the broker may create files meanwhile.
@@ -111,6 +113,7 @@ fn a_leader_whose_files_are_deleted_while_it_runs_stops_and_gets_them_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_missing_on_a_restored_leader_are_kept_by_others() {
     let mut cluster = Cluster::start();
     cluster.cli(&["topic", "create", TOPIC, "--replication-factor", "3"]).run().ok();
@@ -210,6 +213,7 @@ fn flip_in_first_batch(segment: &Path) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn segments_that_are_swapped_between_partitions_are_repaired() {
     let mut cluster = Cluster::start_with(Setup { controllers: 1, ..Setup::default() });
     // The first segment of partition 0 is closed, and that of partition 1 is active.
@@ -269,6 +273,7 @@ fn the_scan_repairs_a_flipped_bit_on_a_follower_that_nobody_reads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_group_offsets_are_repaired() {
     let controller_flags = vec!["--offsets-topic-partitions", "1"];
     let setup = Setup { controllers: 1, coordinators: 1, controller_flags, ..Setup::default() };
@@ -297,6 +302,7 @@ fn damaged_group_offsets_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_emptied_data_directory_of_two_is_filled_again() {
     let second = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });

@@ -24,14 +24,9 @@ fn rounds() -> u32 {
 /// No connection breaks visibly: the broker's session must expire, and its producer must notice the missing
 /// answers.
 #[test]
+#[ignore = "needs root and ip, for network namespaces"]
 fn failover_of_a_disconnected_broker() {
-    let namespaces = match Namespaces::make(&[1, 2, 3]) {
-        Ok(namespaces) => namespaces,
-        Err(why) => {
-            println!("skipped: this machine does not allow network namespaces: {why}");
-            return;
-        }
-    };
+    let namespaces = Namespaces::make(&[1, 2, 3]);
     let cluster = Cluster::start_in(Setup::default(), namespaces.places());
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
     let hub = cluster.namespace();
@@ -61,6 +56,7 @@ fn failover_of_a_disconnected_broker() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failover() {
     let rounds = rounds();
     let mut cluster = Cluster::start();

@@ -8,6 +8,7 @@ use thalweg_proto::v1::{self, produce_request::Payload};
 const TAIL: &str = "written by the old leader alone";
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_freezes_is_replaced_and_comes_back_as_a_follower() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 3, &[]);
@@ -41,6 +42,7 @@ fn a_leader_that_freezes_is_replaced_and_comes_back_as_a_follower() {
 /// The last broker of the ISR accepts records only with acks=1. They are truncated when it returns, because
 /// the new leader was in sync before them. They were never acknowledged with acks=all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn unreplicated_records_of_an_old_leader_are_truncated() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);
@@ -106,6 +108,7 @@ fn produce(acks: v1::Acks, value: &str) -> v1::ProduceRequest {
 
 /// A frozen follower delays writes for at most `--replica-lag-time-max`.
 #[test]
+#[ignore = "slow"]
 fn a_frozen_follower_leaves_the_isr_and_catches_up() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);

@@ -62,19 +62,15 @@ impl Fault {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_kills_lose_nothing() {
     torture(Cluster::start(), None, &["segment.bytes=1048576"], rounds(ROUNDS), Fault::any);
 }
 
 #[test]
+#[ignore = "needs root and ip, for network namespaces"]
 fn random_disconnections_lose_nothing() {
-    let namespaces = match Namespaces::make(&[1, 2, 3]) {
-        Ok(namespaces) => namespaces,
-        Err(why) => {
-            println!("skipped: this machine does not allow network namespaces: {why}");
-            return;
-        }
-    };
+    let namespaces = Namespaces::make(&[1, 2, 3]);
     let cluster = Cluster::start_in(Setup::default(), namespaces.places());
     torture(cluster, Some(&namespaces), &[], rounds(ROUNDS) / 2, |random, cluster| match random.below(3) {
         0 => Fault::any(random, cluster),
@@ -88,6 +84,7 @@ fn random_disconnections_lose_nothing() {
 /// With `write.caching`, an acknowledgement means that two brokers have the record in memory, so only one
 /// broker at a time may fail.
 #[test]
+#[ignore = "slow"]
 fn with_write_caching_single_failures_lose_nothing() {
     torture(Cluster::start(), None, &["write.caching=true"], rounds(ROUNDS) / 2, |random, cluster| {
         Fault::Kill { brokers: vec![random.choose(&cluster.broker_ids())], controllers: Vec::new() }

@@ -1,7 +1,7 @@
 //! Creates many partitions with three replicas, and kills a broker whose partitions must get new leaders.
 //! Times and memory are only printed.
 
-use crate::harness::{Cluster, eventually};
+use crate::harness::{Cluster, eventually, resident_bytes};
 use std::time::Instant;
 
 /// Default of `THALWEG_MANY_PARTITIONS`.
@@ -65,10 +65,4 @@ fn many_partitions_are_created_and_get_new_leaders() {
         cluster.await_in_sync(topic);
     }
     println!("and all its replicas are in sync after {:.1} s", begun.elapsed().as_secs_f64());
-}
-
-fn resident_bytes(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a process has a VmRSS");
-    line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap() * 1024
 }

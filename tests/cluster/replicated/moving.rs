@@ -7,6 +7,7 @@ const TOPIC: &str = "t";
 /// All records have the same key, so the producer talks only to the leader of one partition, which moves
 /// last.
 #[test]
+#[ignore = "slow"]
 fn a_producer_finds_brokers_that_have_all_moved() {
     let mut cluster = Cluster::start();
     cluster.create_topic(TOPIC, 3, &[]);

@@ -55,6 +55,7 @@ fn await_health(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_replica_names_its_damaged_records_after_a_crash_and_keeps_the_others() {
     let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 1, ..Setup::default() });
     cluster.cli(&["topic", "create", "t"]).run().ok();
@@ -80,6 +81,7 @@ fn a_single_replica_names_its_damaged_records_after_a_crash_and_keeps_the_others
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_that_are_damaged_at_different_places_have_all_records_after_a_crash() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);

@@ -38,6 +38,7 @@ fn a_controller_without_its_disk_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn without_a_quorum_produce_and_fetch_continue() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 3, &[]);
@@ -81,6 +82,7 @@ async fn without_a_quorum_produce_and_fetch_continue() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn health_reports_a_dead_controller() {
     let mut cluster = Cluster::start_with(Setup { metrics: true, ..Setup::default() });
     let leader = cluster.leading_controller();

@@ -12,8 +12,8 @@ use thalweg_client::{Client, ClientConfig, ConsumerConfig, OffsetReset, Tls, Tok
 /// Time limit until the consumer has read everything.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A little more than the interval at which processes check their TLS files.
-const FILES_CHECKED: Duration = Duration::from_secs(11);
+/// How often servers and clients look for replaced files in the test that replaces the CA.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member of a consumer group that reads the topic until it has a number of records.
 struct Reader {
@@ -57,6 +57,7 @@ async fn read(config: ClientConfig, wanted: &AtomicUsize) -> Reading {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
     let (certificates, tokens) = (Certificates::new(), tempfile::tempdir().unwrap());
     let path = |name: &str| tokens.path().join(name).to_str().unwrap().to_owned();
@@ -98,16 +99,17 @@ fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_ca_is_replaced_without_an_error_for_clients() {
     let (certificates, next) = (Certificates::new(), Certificates::new());
-    let mut cluster = Cluster::start_with(Setup {
-        variables: certificates.of_server("required"),
-        command_variables: certificates.of_client(),
-        ..setup()
-    });
+    let mut variables = certificates.of_server("required");
+    variables.push(("THALWEG_TLS_RELOAD_INTERVAL".to_owned(), format!("{}ms", RELOAD_INTERVAL.as_millis())));
+    let mut cluster =
+        Cluster::start_with(Setup { variables, command_variables: certificates.of_client(), ..setup() });
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
     let ca = certificates.path("ca.crt");
-    let config = ClientConfig::from(cluster.bootstrap().as_str()).tls(Tls::new(&ca).unwrap());
+    let config = ClientConfig::from(cluster.bootstrap().as_str())
+        .tls(Tls::new(&ca).unwrap().reload_interval(RELOAD_INTERVAL));
     let reader = Reader::start(config.clone());
     let mut load = Load::start_with(config);
     let (old_ca, new_ca) =
@@ -120,7 +122,7 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
             }),
             _ => std::fs::write(&ca, &new_ca).unwrap(),
         }
-        std::thread::sleep(FILES_CHECKED);
+        std::thread::sleep(2 * RELOAD_INTERVAL);
         load.begin(&format!("step {step}"));
         // The other processes, which keep running, open new connections.
         restart(&mut cluster, Process::Controller(step), None);

@@ -15,6 +15,7 @@ const BATCHES: usize = 60;
 const MAX_GROWTH: u64 = 200 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn slow_readers_do_not_fill_the_servers_memory() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;

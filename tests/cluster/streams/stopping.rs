@@ -165,6 +165,7 @@ async fn a_stop_does_not_wait_for_slow_readers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow"]
 async fn an_idle_server_stops_cleanly_every_time() {
     let mut dev = Dev::start();
     for _ in 0..3 {

@@ -50,6 +50,7 @@ async fn t09_offsets_are_committed_with_their_records_after_a_change_of_leader_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn t17_each_leading_controller_gives_other_producer_ids() {
     let mut cluster = Cluster::start();
     let mut given = BTreeSet::new();

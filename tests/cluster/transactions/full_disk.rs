@@ -12,13 +12,14 @@ const PAGE: u64 = 4096;
 const MARKER: u64 = 70;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, to mount a small disk"]
 async fn a_marker_is_written_when_the_disk_has_space_again() {
     let mut cluster = Cluster::start_with(Setup { coordinators: 2, metrics: true, ..Setup::default() });
     let api = cluster.api(1).await;
     cluster.create_topic("safe", 1, &[]);
     // This creates the topic with the state of transactions on the first three brokers.
     let mut producer = Transactional::open(&api, "a").await;
-    let Some(disk) = SmallDisk::mount(&cluster.broker_dir(4)) else { return };
+    let disk = SmallDisk::mount(&cluster.broker_dir(4));
     cluster.join_broker(4, &[]);
     cluster.cli(&["topic", "create", "small", "--partitions", "4", "--replication-factor", "1"]).run().ok();
     let partitions = cluster.await_in_sync("small");

@@ -32,6 +32,7 @@ fn kills() -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn results_count_once_whatever_is_killed() {
     survive_kills(|cluster| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_exactly-once"));
@@ -42,12 +43,13 @@ fn results_count_once_whatever_is_killed() {
 
 /// The same with a client that has only the stubs generated from the protos.
 #[test]
+#[ignore = "needs Python: examples/python/run.sh --build"]
 fn results_count_once_with_unary_calls_from_python() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/python");
-    if !folder.join("gen/thalweg/v1/transaction_pb2.py").exists() {
-        println!("skipped: `examples/python/run.sh --build` installs what the example needs");
-        return;
-    }
+    assert!(
+        folder.join("gen/thalweg/v1/transaction_pb2.py").exists(),
+        "run `examples/python/run.sh --build` first"
+    );
     survive_kills(|cluster| {
         let mut command = Command::new(folder.join(".venv/bin/python"));
         command

@@ -127,6 +127,7 @@ fn a_traced_commit_has_spans_for_its_decision_and_its_markers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn markers_and_aborted_records_at_the_end_are_no_lag() {
     let (runtime, dev) = (Runtime::new().unwrap(), Dev::start());
     run_transactions(&runtime, &dev, &[TransactionOutcome::Commit, TransactionOutcome::Abort]);

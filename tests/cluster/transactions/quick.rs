@@ -12,6 +12,7 @@ const TRANSACTIONS: usize = 500;
 /// Readers must get exactly the committed records, including the last one, whose marker no later transaction
 /// brings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+#[ignore = "slow"]
 async fn every_transaction_is_committed_or_aborted_as_its_producer_said() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
@@ -44,6 +45,7 @@ async fn every_transaction_is_committed_or_aborted_as_its_producer_said() {
 
 /// Each transaction has several batches in two partitions, and is filled while the previous one is committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
 async fn transactions_that_are_committed_in_the_background_stay_apart() {
     const RECORDS: usize = 20;
     let dev = Dev::start();

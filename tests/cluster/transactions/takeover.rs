@@ -11,6 +11,7 @@ const PARTITIONS: i32 = 20;
 const OPEN: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn open_transactions_are_committed_by_the_next_coordinator() {
     let open =
         std::env::var("THALWEG_OPEN_TRANSACTIONS").map_or(OPEN, |number| number.parse().expect("a number"));

@@ -19,12 +19,9 @@ impl Drop for Guard {
     }
 }
 
-/// The part of the child process. In a normal run this test does nothing.
-#[tokio::test]
-async fn signal_child() {
-    if std::env::var_os(CHILD).is_none() {
-        return;
-    }
+/// The part of the child process.
+#[tokio::main(flavor = "current_thread")]
+async fn wait_for_signals() {
     let shutdown = Shutdown::new();
     shutdown_on_signals(&shutdown).unwrap();
     println!("ready");
@@ -36,9 +33,12 @@ async fn signal_child() {
 
 #[test]
 fn the_second_signal_ends_the_process_at_once() {
+    if std::env::var_os(CHILD).is_some() {
+        return wait_for_signals();
+    }
     for (first, second) in [(Signal::TERM, Signal::INT), (Signal::INT, Signal::INT)] {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "signals::signal_child", "--nocapture"])
+            .args(["--exact", "signals::the_second_signal_ends_the_process_at_once", "--nocapture"])
             .env(CHILD, "1")
             .stdout(Stdio::piped())
             .spawn()
