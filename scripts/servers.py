@@ -1,0 +1,159 @@
+"""Starts Thalweg's servers for scripts, on free loopback ports. Shell scripts use scripts/with-dev."""
+
+import json
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Self
+
+# The time limits for a condition to become true and for a process to stop, in seconds.
+WAIT_LIMIT = 120
+STOP_LIMIT = 30
+# The number of lines of a log that a failure shows.
+LOG_LINES = 30
+
+
+def run_script(main: Callable[[], None]) -> None:
+    """Runs a script. A signal or a failed command ends it with an exception, which stops its servers."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _frame: sys.exit(128 + received))
+    try:
+        main()
+    except (subprocess.SubprocessError, OSError) as error:
+        sys.exit(f"failed: {error}")
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    """Polls the condition until it is true."""
+    deadline = time.monotonic() + WAIT_LIMIT
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit(f"failed: waited {WAIT_LIMIT} s until {what}")
+        time.sleep(0.02)
+
+
+def free_addresses(count: int) -> list[str]:
+    """Returns different loopback addresses that are free now, for servers that cannot use port 0."""
+    with ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+
+
+class Process:
+    """A background process. The end of its `with` block stops it, and shows its log after a failure."""
+
+    def __init__(self, name: str, command: Sequence[str | Path], cwd: Path | None = None) -> None:
+        self.name = name
+        self._directory = tempfile.TemporaryDirectory()
+        self.log = Path(self._directory.name) / "log"
+        with self.log.open("w") as log:
+            self.child = subprocess.Popen(command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        lines = self.log.read_text(errors="replace").splitlines()[-LOG_LINES:]
+        self.stop()
+        self._directory.cleanup()
+        if failure:
+            print(f"--- log of {self.name}", *lines, sep="\n", file=sys.stderr)
+
+    def wait_ready(self) -> str:
+        """Waits until the server accepts calls. Returns its address."""
+
+        def addresses() -> list[str]:
+            if self.child.poll() is not None:
+                sys.exit(f"failed: {self.name} ended with code {self.child.returncode}")
+            return re.findall(r"^ready on (.+)\n", self.log.read_text(errors="replace"), re.MULTILINE)
+
+        wait_until(f"{self.name} is ready", addresses)
+        return addresses()[0]
+
+    def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
+        """Sends the signal, and kills the process if it does not end in time. Returns its exit code."""
+        self.child.send_signal(how)
+        try:
+            return self.child.wait(STOP_LIMIT)
+        except subprocess.TimeoutExpired:
+            self.child.kill()
+            return self.child.wait()
+
+    def resident_mib(self) -> float:
+        """Returns the resident memory. Needs Linux."""
+        return int(Path(f"/proc/{self.child.pid}/status").read_text().split("VmRSS:")[1].split()[0]) / 1024
+
+
+@dataclass
+class Cluster:
+    """Running servers, and the command line that is connected to them."""
+
+    binary: Path
+    bootstrap: str
+    servers: dict[str, Process]
+    client_flags: list[str] = field(default_factory=list)
+
+    def run(self, arguments: str, stdin: str = "") -> str:
+        """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output."""
+        command = [str(self.binary), "--bootstrap", self.bootstrap, *self.client_flags, *arguments.split()]
+        return subprocess.check_output(command, input=stdin, text=True)
+
+    def json(self, arguments: str) -> Any:
+        """Runs a command of Thalweg, and parses its output."""
+        return json.loads(self.run(f"{arguments} --output json"))
+
+
+@contextmanager
+def dev(binary: Path, *flags: str) -> Iterator[Cluster]:
+    """Runs `thalweg dev`. Its data is temporary, unless the flags have --data-dir."""
+    with tempfile.TemporaryDirectory() as directory:
+        data = [] if any(flag.startswith("--data-dir") for flag in flags) else ["--data-dir", directory]
+        with Process("dev", [binary, "dev", "--listen", "127.0.0.1:0", *data, *flags]) as server:
+            yield Cluster(binary, server.wait_ready(), {"dev": server})
+
+
+@contextmanager
+def separate(binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0) -> Iterator[Cluster]:
+    """Runs each server in its own process, with temporary data. The servers have names such as broker-1."""
+    addresses = free_addresses(controllers)
+    voters = ",".join(f"{node}@{address}" for node, address in enumerate(addresses, 1))
+    client_of_controllers = ["--listen", "127.0.0.1:0", "--controllers", ",".join(addresses)]
+    servers: dict[str, Process] = {}
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+
+        def start(kind: str, node: int, *flags: str) -> Process:
+            name = f"{kind}-{node}"
+            data = [] if kind == "coordinator" else ["--data-dir", f"{directory}/{name}"]
+            servers[name] = stack.enter_context(Process(name, [binary, kind, "--node-id", str(node), *data, *flags]))
+            # The data is temporary, and a graceful stop of a whole cluster takes seconds.
+            stack.callback(servers[name].stop, signal.SIGKILL)
+            return servers[name]
+
+        replicas = [f"--{topic}-topic-replication-factor={min(brokers, 3)}" for topic in ("offsets", "transactions")]
+        for node, address in enumerate(addresses, 1):
+            start("controller", node, "--listen", address, "--voters", voters, *replicas)
+        for server in servers.values():
+            server.wait_ready()
+        bootstrap = [
+            start("broker", node, "--internal-listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
+            for node in range(1, brokers + 1)
+        ]
+        for node in range(1, coordinators + 1):
+            start("coordinator", node, *client_of_controllers).wait_ready()
+        yield Cluster(binary, ",".join(bootstrap), servers)
+
+
+def create_certificates(binary: Path, directory: Path) -> tuple[Path, list[str]]:
+    """Creates a CA and a certificate for localhost. Returns the CA's file, and a server's flags that require TLS."""
+    for arguments in (["create-ca"], ["create-node", "localhost"]):
+        subprocess.run([binary, "cert", *arguments], cwd=directory, stdout=subprocess.DEVNULL, check=True)
+    ca, cert, key = (directory / "certs" / name for name in ("ca.crt", "localhost.crt", "localhost.key"))
+    return ca, ["--tls=required", f"--tls-ca-file={ca}", f"--tls-cert-file={cert}", f"--tls-key-file={key}"]
