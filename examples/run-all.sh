@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
-# One consumer of each language that is present, all in one group, on a topic of 6 partitions: ./run-all.sh HOST:PORT
-# Each must get partitions, and together they must see every record once. A language that is not present is skipped.
+# One consumer of each language, all in one group, on a topic of 6 partitions: ./run-all.sh HOST:PORT [LANGUAGE...]
+# Each must get partitions, and together they must see every record once. ./run-all.sh --build only builds the examples.
 set -euo pipefail
 examples=$(dirname "$0")
-endpoint=${1:?"usage: run-all.sh HOST:PORT"}
+endpoint=${1:?"usage: run-all.sh HOST:PORT|--build [LANGUAGE...]"}
+shift
+[ $# -gt 0 ] || set -- python go java node
+languages=("$@")
 records=3000 # of each language's producer, before and after the group is complete
 topic=examples-$$-$RANDOM
 group=$topic
@@ -20,7 +23,7 @@ trap stop_all EXIT
 
 fail() {
     echo "failed: $1"
-    for log in "$out"/*.log; do sed "s/^/$(basename "$log" .log) says: /" "$log"; done
+    for log in "$out"/*.log; do [ ! -e "$log" ] || sed "s/^/$(basename "$log" .log) says: /" "$log"; done
     exit 1
 }
 
@@ -51,19 +54,15 @@ everyone_has_partitions() {
 seen() { cat "$out"/*.records | wc -l; }
 saw_all() { [ "$(seen)" -ge "$1" ]; }
 
-languages=()
 declare -A needs=([python]="python3" [go]="go" [java]="javac mvn" [node]="node npm")
-for language in python go java node; do
-    missing=""
-    for tool in ${needs[$language]}; do command -v "$tool" > /dev/null || missing+=" $tool"; done
-    if [ -n "$missing" ]; then
-        echo "$language: skipped, there is no$missing here"
-    else
-        languages+=("$language")
-        "$examples/$language/run.sh" --build
-    fi
+for language in "${languages[@]}"; do
+    [ -n "${needs[$language]:-}" ] || fail "there is no example in $language"
+    for tool in ${needs[$language]}; do
+        command -v "$tool" > /dev/null || fail "$tool is missing, which the example in $language needs"
+    done
 done
-[ ${#languages[@]} -gt 0 ] || { echo "no language is present"; exit 1; }
+for language in "${languages[@]}"; do "$examples/$language/run.sh" --build; done
+[ "$endpoint" != --build ] || exit 0
 
 produce_all() {
     for language in "${languages[@]}"; do
