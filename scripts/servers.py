@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
 
-# The time limits for a condition to become true and for a process to stop, in seconds.
-WAIT_LIMIT = 120
+# The time limits for a command or a condition, and for the stop of a process, in seconds.
+WAIT_LIMIT = 180
 STOP_LIMIT = 30
 # The number of lines of a log that a failure shows.
 LOG_LINES = 30
@@ -104,7 +104,7 @@ class Cluster:
     def run(self, arguments: str, stdin: str = "") -> str:
         """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output."""
         command = [str(self.binary), "--bootstrap", self.bootstrap, *self.client_flags, *arguments.split()]
-        return subprocess.check_output(command, input=stdin, text=True)
+        return subprocess.check_output(command, input=stdin, text=True, timeout=WAIT_LIMIT)
 
     def json(self, arguments: str) -> Any:
         """Runs a command of Thalweg, and parses its output."""
