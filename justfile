@@ -11,9 +11,9 @@ check:
     cargo fmt --all -- --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked
-    buf lint
-    for released in tests/released/*.binpb; do buf breaking --against "$released" || exit 1; done
-    cargo deny check bans licenses sources
+    "$(scripts/tool buf)" lint
+    for released in tests/released/*.binpb; do "$(scripts/tool buf)" breaking --against "$released" || exit 1; done
+    "$(scripts/tool cargo-deny)" check bans licenses sources
     scripts/lint
 
 # Fix formatting and simple clippy warnings
