@@ -3,6 +3,7 @@
 use jiff::civil::{Time, date};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
+use regex::Regex;
 use std::str::FromStr;
 use thalweg_core::Timestamp;
 use thalweg_core::units::parse_duration;
@@ -37,7 +38,7 @@ impl FromStr for Moment {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let expected = || {
             format!(
-                "{text:?} is not a valid time: use milliseconds since 1970, RFC 3339 (2026-01-31T12:00:00Z), or -10m for ten minutes ago"
+                "{text:?} is not a valid time: use milliseconds since 1970, a date (2026-01-31), RFC 3339 with Z or an offset (2026-01-31T12:00:00Z), or -10m for ten minutes ago"
             )
         };
         if let Some(ago) = text.strip_prefix('-') {
@@ -53,14 +54,19 @@ impl FromStr for Moment {
 
 /// Parses RFC 3339 with `Z` or an offset. A date without a time means midnight UTC.
 fn rfc3339_millis(text: &str) -> Option<i64> {
-    // Not `jiff::Timestamp`, whose range ends before 9999-12-31.
-    let pieces = Pieces::parse(text).ok()?;
+    // jiff reads at most nine digits of a fraction, and reads a leap second as the second before it.
+    let long_fraction = Regex::new(r"(\.[0-9]{9})[0-9]+").expect("the pattern is valid");
+    let leap_millis = if text.get(16..19) == Some(":60") { 1_000 } else { 0 };
+    let text = long_fraction.replace(text, "$1");
+    // Not `jiff::Timestamp`, whose range ends before 9999-12-31. The name of a time zone would be ignored.
+    let pieces = Pieces::parse(&*text).ok().filter(|pieces| pieces.time_zone_annotation().is_none())?;
     let (time, offset) = match pieces.time() {
         Some(time) => (time, pieces.to_numeric_offset()?),
         None => (Time::midnight(), Offset::UTC),
     };
     let local = pieces.date().to_datetime(time).duration_since(date(1970, 1, 1).into());
-    i64::try_from((local - offset.duration_since(Offset::UTC)).as_nanos().div_euclid(1_000_000)).ok()
+    i64::try_from((local - offset.duration_since(Offset::UTC)).as_nanos().div_euclid(1_000_000) + leap_millis)
+        .ok()
 }
 
 #[cfg(test)]
@@ -77,6 +83,8 @@ mod tests {
         assert_eq!("2000-02-29 07:00:15.250999-05:30".parse(), at(951_827_415_250));
         assert_eq!("2000-02-29t12:30:15z".parse(), at(951_827_415_000));
         assert_eq!("1969-12-31T23:59:59.9999Z".parse(), at(-1));
+        assert_eq!("1970-01-01T00:00:00.1234567890123Z".parse(), at(123));
+        assert_eq!("1970-01-01T23:59:60Z".parse(), at(86_400_000));
         assert_eq!("9999-12-31".parse(), at(253_402_214_400_000));
         assert_eq!("-10m".parse(), Ok::<_, String>(Moment::Ago(600_000)));
         for bad in [
@@ -86,6 +94,7 @@ mod tests {
             "2026-13-01",
             "2026-01-01T25:00:00Z",
             "2026-01-01T00:00:00",
+            "2026-01-31[Asia/Tokyo]",
             "-10",
             "99999999999999999999",
         ] {
