@@ -8,7 +8,7 @@ use rustix::fs::FallocateFlags;
 use std::fmt;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_core::ClusterId;
@@ -126,6 +126,17 @@ fn remaining(held: u64, available: u64, needed: u64) -> u64 {
     held.saturating_sub(needed.saturating_sub(available).max(HEADROOM_BYTES / 2))
 }
 
+/// Extends the file with allocated blocks, without writing them.
+fn fallocate(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    Ok(rustix::fs::fallocate(file, FallocateFlags::empty(), offset, len)?)
+}
+
+/// The portable form of [`fallocate`]. On macOS, that call would allocate `offset` bytes too many.
+fn write_zeros(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    file.write_all_at(&vec![0; len as usize], offset)?;
+    file.sync_data()
+}
+
 /// Fails if the file uses less disk space than its length. On ZFS, `fallocate` only checks that the space is
 /// free.
 fn check_is_allocated(file: &File) -> io::Result<()> {
@@ -147,8 +158,8 @@ impl Held {
             self.file = Some(options);
         }
         let Some(file) = &self.file else { return Ok(()) };
-        let allocated = rustix::fs::fallocate(file, FallocateFlags::empty(), self.bytes, more);
-        match allocated.map_err(io::Error::from).and_then(|()| check_is_allocated(file)) {
+        let allocate = if cfg!(target_os = "linux") { fallocate } else { write_zeros };
+        match allocate(file, self.bytes, more).and_then(|()| check_is_allocated(file)) {
             Ok(()) => {
                 self.bytes += more;
                 Ok(())
@@ -241,6 +252,17 @@ mod tests {
         assert_eq!(remaining(held, 0, mib), 3 * mib);
         assert_eq!(remaining(held, mib - 1, mib), held - mib / 2, "not for a single byte");
         assert_eq!(remaining(held, 0, 9 * mib), 0);
+    }
+
+    #[test]
+    fn both_forms_extend_the_file_with_allocated_blocks() {
+        for allocate in [fallocate, write_zeros] {
+            let file = tempfile::tempfile().unwrap();
+            allocate(&file, 0, 1 << 20).unwrap();
+            allocate(&file, 1 << 20, 1 << 20).unwrap();
+            assert_eq!(file.metadata().unwrap().len(), 2 << 20);
+            check_is_allocated(&file).unwrap();
+        }
     }
 
     #[test]
