@@ -176,15 +176,15 @@ fn close_and_open_many_logs(storage: OsStorage) {
 
 #[test]
 fn many_tiny_logs_close_with_one_new_file_each_and_remember_their_producers() {
-    close_and_open_tiny_logs(OsStorage::new());
+    close_and_open_tiny_logs(OsStorage::new(), cfg!(target_os = "linux"));
 }
 
 #[test]
 fn many_tiny_logs_remember_their_producers_with_portable_system_calls() {
-    close_and_open_tiny_logs(OsStorage::portable());
+    close_and_open_tiny_logs(OsStorage::portable(), false);
 }
 
-fn close_and_open_tiny_logs(storage: OsStorage) {
+fn close_and_open_tiny_logs(storage: OsStorage, has_batches: bool) {
     const LOGS: i32 = 100;
     let folder = tempfile::tempdir().unwrap();
     let storage: Arc<dyn Storage> = Arc::new(storage);
@@ -203,7 +203,7 @@ fn close_and_open_tiny_logs(storage: OsStorage) {
             assert_eq!(records_of(&log).len(), round as usize + 1);
         }
         manager.close(None).unwrap();
-        if storage.begin_batch(folder.path()).unwrap().is_none() {
+        if !has_batches {
             // Without batches, each log closes by itself and writes all its files.
             continue;
         }
