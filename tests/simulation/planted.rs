@@ -43,27 +43,10 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::HighWatermarkAhead => 1,
-        Bug::TruncateToHighWatermark => 1,
-        Bug::AckBeforeSync => 1,
-        Bug::IsrWithoutEpochs => 1,
-        Bug::NoDeduplication => 1,
-        Bug::CommitBeforeDurable => 1,
-        Bug::CommitOfAnybody => 1,
-        Bug::MoveBeforeGivenBack => 1,
-        Bug::UnfencedOwner => 1,
-        Bug::TopicKnownByName => 1,
-        Bug::InSyncWithoutEnd => 1,
-        Bug::ReadsSkipGaps => 1,
-        Bug::DamageIsServed => 1,
-        Bug::RetentionTrustsClocks => 1,
-        Bug::MarkerBeforeDecision => 1,
-        Bug::WriteWithoutJoining => 1,
-        Bug::WriteAfterEnd => 1,
-        Bug::OffsetsBeforeCommit => 1,
-        Bug::ReadsOpenTransactions => 1,
-        Bug::RepeatedCommitEndsNext => 1,
-        Bug::TokenIsEnough => 1,
+        Bug::CommitBeforeDurable => 9,
+        Bug::HighWatermarkAhead | Bug::MarkerBeforeDecision => 3,
+        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::UnfencedOwner => 2,
+        _ => 1,
     }
 }
 
