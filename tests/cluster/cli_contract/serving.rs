@@ -123,3 +123,17 @@ fn a_settings_file_can_be_utf_16_and_another_encoding_is_named_as_the_cause() {
     std::fs::write(&file, windows).unwrap();
     Cli::new(&args).run().usage_error(&["settings.toml", "not UTF-8", "line 1", "save it"]);
 }
+
+#[test]
+fn server_and_bench_warn_only_in_an_unoptimised_build() {
+    let mut dev = Dev::start();
+    let bench = dev.cli(&["bench", "produce", "--records", "10"]).run().ok();
+    dev.stop();
+    let logs = [String::from_utf8_lossy(&dev.log()).into_owned(), bench.stderr];
+    let [of_server, of_bench] = logs.map(|text| text.matches("this build is not optimised").count());
+    assert_eq!(of_server, of_bench);
+    // Another program can be of either kind.
+    if std::env::var_os("THALWEG_TEST_BINARY").is_none() {
+        assert_eq!(of_server, usize::from(cfg!(debug_assertions)));
+    }
+}
