@@ -185,4 +185,30 @@ mod tests {
         assert_eq!(time_share(seconds(5), 100), MIN_ATTEMPT);
         assert_eq!(time_share(Duration::from_millis(300), 2), Duration::from_millis(300));
     }
+
+    /// The cause that a call reports whose first attempt fails after `first` of its 5 s, and whose second
+    /// attempt gets no answer.
+    async fn cause_after(first: Duration) -> String {
+        let client = Client::unconnected(crate::ClientConfig::new(["127.0.0.1:1"])).unwrap();
+        let begun = Instant::now();
+        let call = |_| async move {
+            if Instant::now() > begun {
+                std::future::pending::<()>().await;
+            }
+            tokio::time::sleep(first).await;
+            Err::<Response<()>, _>(Status::unavailable("connection reset"))
+        };
+        match client.call_within(Duration::from_secs(5), call).await {
+            Err(ClientError::Unreachable { last, .. }) => last,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_without_enough_time_does_not_hide_the_cause() {
+        let cause = cause_after(Duration::from_millis(4_200)).await;
+        assert!(cause.contains("connection reset"), "{cause}");
+        let cause = cause_after(Duration::from_millis(100)).await;
+        assert!(cause.contains("did not answer"), "{cause}");
+    }
 }

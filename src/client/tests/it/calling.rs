@@ -29,20 +29,3 @@ async fn the_error_names_every_tried_broker() {
     let ClientError::Unreachable { tried, .. } = &error else { panic!("{error}") };
     assert!(tried.contains(&first) && tried.contains(&second), "{error}");
 }
-
-#[tokio::test]
-async fn an_attempt_without_enough_time_does_not_hide_the_cause() {
-    let (endpoint, listener) = silent().await;
-    let server = tokio::spawn(async move {
-        drop(listener.accept().await.unwrap());
-        // From now on, connections stay open without an answer.
-        std::future::pending::<()>().await;
-        drop(listener);
-    });
-    let mut config = ClientConfig::new([&endpoint]);
-    config.connect_timeout = Duration::from_secs(5);
-    let error = Client::connect(config).await.err().expect("nobody answers");
-    let ClientError::Unreachable { last, .. } = &error else { panic!("{error}") };
-    assert!(!last.contains("did not answer"), "{error}");
-    server.abort();
-}
