@@ -9,7 +9,6 @@
 //! [`RaftNode::run`] is a single loop that owns all the state. It blocks while it syncs the disk. So in
 //! production it runs in its own thread ([`RaftNode::spawn_thread`]). A simulation runs it as a task with a
 //! [`MemStore`].
-#![forbid(unsafe_code)]
 
 mod config;
 mod error;

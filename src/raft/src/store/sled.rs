@@ -1,13 +1,8 @@
 //! The store on disk, with sled 0.34.
 //!
 //! Some properties of sled determine this design:
-//! - On Linux `flush()` does not guarantee durability, because it uses `sync_file_range`. So each flush is
-//!   followed by `sync_data()` on sled's `db` file.
-//! - sled moves live records to new segments of this file. It overwrites the old segments as soon as
-//!   `sync_file_range` has returned for the new ones. After a power failure the new segment may be missing
-//!   while the old one is already overwritten. Then records are lost that were synced long ago, such as the
-//!   vote. sled does not overwrite what a batch replaces before the batch ends. So the file is synced before
-//!   and after every batch: see [`SledStore::apply`].
+//! - sled's recovery and its reuse of segments assume that each finished write is durable. On Linux sled does
+//!   not ensure that, so the store does: see the module `synchronous`.
 //! - A batch is atomic only within one tree, so the store uses a single tree.
 //! - sled stores a large value or a large tree node in a separate file, and nobody syncs that file. A node
 //!   has about 16 values, so values are split into parts of [`CHUNK_BYTES`].
@@ -21,6 +16,8 @@ mod files;
 mod keys;
 #[cfg(test)]
 mod power_cut_tests;
+#[cfg(target_os = "linux")]
+mod synchronous;
 
 use super::record::Reader;
 use super::{
@@ -54,7 +51,7 @@ pub struct SledStore {
     // Fields are dropped in this order. The lock file must be released last, after sled has closed its files.
     tree: Tree,
     _db: Db,
-    files: Files,
+    _files: Files,
     state: State,
     staged: Staged,
 }
@@ -85,8 +82,14 @@ impl SledStore {
     pub fn open(folder: &Path, identity: Identity) -> Result<SledStore, StoreError> {
         let (files, db) = Files::open(folder, CACHE_BYTES)?;
         let tree: Tree = (*db).clone();
-        let mut store =
-            SledStore { identity, tree, _db: db, files, state: State::default(), staged: Staged::default() };
+        let mut store = SledStore {
+            identity,
+            tree,
+            _db: db,
+            _files: files,
+            state: State::default(),
+            staged: Staged::default(),
+        };
         store.check_identity()?;
         store.state = store.load()?;
         store.remove_leftovers()?;
@@ -197,17 +200,12 @@ impl SledStore {
     }
 
     /// Applies a batch atomically. Returns when the batch would survive a power failure.
-    ///
-    /// All writes to sled must use this method. Without a sync after each batch, sled would overwrite
-    /// segments whose replacement is not on disk yet.
     fn apply(&self, batch: Batch) -> Result<(), StoreError> {
-        // An earlier read may have split or merged tree nodes, which sled has then written too.
-        if self.tree.flush().map_err(failed("flushing"))? > 0 {
-            self.files.sync()?;
-        }
         self.tree.apply_batch(batch).map_err(failed("writing"))?;
         self.tree.flush().map_err(failed("flushing"))?;
-        self.files.sync()
+        #[cfg(test)]
+        power_cut_tests::after_batch();
+        Ok(())
     }
 
     fn entry(&self, index: u64) -> Result<LogEntry, StoreError> {

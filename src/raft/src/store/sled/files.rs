@@ -14,8 +14,6 @@ const SLED_LOCK_TRIES: u32 = 100;
 const SLED_LOCK_PAUSE: Duration = Duration::from_millis(20);
 
 pub(super) struct Files {
-    /// sled's main file, opened a second time for `sync_data`.
-    db: File,
     /// Locked while the store is open.
     _lock: File,
 }
@@ -44,21 +42,17 @@ impl Files {
         let inner = folder.join("sled");
         sync_leftovers(&inner)?;
         let db = open_sled(&inner, cache_bytes)?;
-        let file =
-            File::options().read(true).write(true).open(inner.join("db")).map_err(io_failed("opening"))?;
-        // The names of the files must be stable too.
-        file.sync_all().map_err(io_failed("syncing"))?;
-        File::open(inner.join("conf")).and_then(|conf| conf.sync_all()).map_err(io_failed("syncing"))?;
+        #[cfg(target_os = "linux")]
+        super::synchronous::make_writes_durable(&inner.join("db"))
+            .map_err(io_failed("switching to synchronous writes"))?;
+        // What sled has written while it opened, and the names of the files, must be durable too.
+        db.flush().map_err(super::failed("flushing"))?;
+        for name in ["db", "conf"] {
+            File::open(inner.join(name)).and_then(|file| file.sync_all()).map_err(io_failed("syncing"))?;
+        }
         sync_folder(&inner)?;
         sync_folder(folder)?;
-        Ok((Files { db: file, _lock: lock }, db))
-    }
-
-    /// Makes everything that sled has written stable.
-    pub(super) fn sync(&self) -> Result<(), StoreError> {
-        #[cfg(test)]
-        super::power_cut_tests::before_sync();
-        self.db.sync_data().map_err(io_failed("syncing"))
+        Ok((Files { _lock: lock }, db))
     }
 }
 

@@ -1,8 +1,8 @@
-//! Simulates a power failure at every sync. All synced data must be there afterwards, no matter which later
-//! writes reached the disk.
+//! Simulates a power failure during every batch. All earlier batches must be there afterwards.
 //!
-//! Each sync makes the content of sled's file durable. Before the next sync the disk may have any mixture of
-//! that content and of later writes. The tests create such mixtures and open the store from them.
+//! sled's threads write several segments at the same time, so the disk may have a mixture of the old and the
+//! new content. The tests create such mixtures and open the store from them. One rule limits them: sled's
+//! writes are synchronous, so a segment is written only after all that its header calls durable.
 
 use super::SledStore;
 use crate::store::{EntryKind, HardState, Identity, LogEntry, RaftStore, Snapshot, SnapshotMeta, WriteBatch};
@@ -24,9 +24,9 @@ thread_local! {
     static HOOK: RefCell<Option<Hook>> = const { RefCell::new(None) };
 }
 
-/// Called by the store before each of its syncs.
-pub(super) fn before_sync() {
-    // The hook opens other stores. Their syncs must not call the hook.
+/// Called by the store after each batch is written.
+pub(super) fn after_batch() {
+    // The hook opens other stores. Their batches must not call the hook.
     let Some(mut hook) = HOOK.take() else { return };
     hook();
     HOOK.set(Some(hook));
@@ -46,7 +46,7 @@ impl Random {
 struct Disk {
     live: PathBuf,
     cut: PathBuf,
-    /// The content of sled's file at the last sync.
+    /// The content of sled's file after the last batch.
     durable: Vec<u8>,
     random: Random,
     /// The last step whose write has returned.
@@ -76,9 +76,28 @@ impl Disk {
                 piece[..there].copy_from_slice(&old[..there]);
                 piece[there..].fill(0);
             }
+            self.complete_durable_writes(&written, &mut left);
+            // sled shortens its file only after the batch is durable.
+            left.extend_from_slice(self.durable.get(left.len()..).unwrap_or_default());
             self.check_cut(&left);
         }
         self.durable = written;
+    }
+
+    /// Adds to `left` all that was durable before sled began any of the segments that have reached the disk.
+    fn complete_durable_writes(&self, written: &[u8], left: &mut [u8]) {
+        let has_begun = |at: usize, segment: &[u8]| {
+            let mut old = self.durable.chunks(SEGMENT).nth(at).unwrap_or_default().to_vec();
+            old.extend_from_slice(&vec![0; SEGMENT - old.len()]);
+            !old.starts_with(segment)
+        };
+        let segments = left.chunks(SEGMENT).zip(written.chunks(SEGMENT)).enumerate();
+        let begun = segments.filter(|(at, (left, _))| has_begun(*at, left));
+        let Some(durable) = begun.map(|(_, (_, new))| positions(new).1).max() else { return };
+        for (left, new) in left.chunks_mut(SEGMENT).zip(written.chunks(SEGMENT)) {
+            let bytes = (durable + 1).saturating_sub(positions(new).0).clamp(0, new.len() as i64) as usize;
+            left[..bytes].copy_from_slice(&new[..bytes]);
+        }
     }
 
     /// Opens the store in the state that the next start would find.
@@ -98,6 +117,14 @@ impl Disk {
         check(&store, acknowledged);
         self.cuts.set(self.cuts.get() + 1);
     }
+}
+
+/// Two positions in sled's log from the header of a segment: where the segment starts, and the last byte that
+/// was durable when the segment was begun.
+fn positions(segment: &[u8]) -> (i64, i64) {
+    let position = |at: usize| i64::from_le_bytes(segment[at..at + 8].try_into().unwrap()) ^ i64::MAX;
+    // A free segment has a header of zeros.
+    if position(4) == i64::MAX { (i64::MAX, -1) } else { (position(4), position(12)) }
 }
 
 fn identity() -> Identity {
@@ -164,15 +191,19 @@ fn a_power_cut_loses_nothing_that_was_synced() {
     let live = folder.path().join("live");
     let (acknowledged, cuts) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
     let mut store = SledStore::open(&live, identity()).unwrap();
-    let mut disk = Disk {
-        durable: fs::read(live.join("sled/db")).unwrap(),
-        cut: folder.path().join("cut"),
-        live: live.clone(),
-        random: Random(1),
-        acknowledged: Rc::clone(&acknowledged),
-        cuts: Rc::clone(&cuts),
+    // Opening the store makes the whole file durable.
+    let watch_disk = |seed| {
+        let mut disk = Disk {
+            durable: fs::read(live.join("sled/db")).unwrap(),
+            cut: folder.path().join("cut"),
+            live: live.clone(),
+            random: Random(seed),
+            acknowledged: Rc::clone(&acknowledged),
+            cuts: Rc::clone(&cuts),
+        };
+        HOOK.set(Some(Box::new(move || disk.cut_power())));
     };
-    HOOK.set(Some(Box::new(move || disk.cut_power())));
+    watch_disk(1);
     let mut reopened = false;
     for step in 1..=45 {
         take(&mut store, step);
@@ -180,7 +211,9 @@ fn a_power_cut_loses_nothing_that_was_synced() {
         if step == 30 {
             // The new process finds what the old one has left, and sled cleans up.
             drop(store);
+            HOOK.set(None);
             store = SledStore::open(&live, identity()).unwrap();
+            watch_disk(2);
             check(&store, step);
             reopened = true;
         }
