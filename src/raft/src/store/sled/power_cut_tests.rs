@@ -61,7 +61,7 @@ impl Disk {
         let old = self.durable.chunks(SEGMENT).chain(std::iter::repeat(&[][..]));
         let changed = written.chunks(SEGMENT).zip(old).filter(|(new, old)| new != old).count();
         // A write that changes only one segment can lose little, so check only some of these.
-        if changed < 2 && self.random.below(4) > 0 {
+        if changed < 2 && self.random.below(2) > 0 {
             self.durable = written;
             return;
         }
