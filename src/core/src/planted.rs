@@ -56,11 +56,17 @@ pub enum Bug {
     RepeatedCommitEndsNext,
     /// A broker lets everyone with a valid token do everything.
     TokenIsEnough,
+    /// The index of aborted transactions is used as it is found, also if it is missing.
+    TrustsAbortIndex,
+    /// A leader never asks for the outcome of a transaction whose marker was lost.
+    LostMarkerStays,
+    /// The marker of a later transaction ends a transaction whose marker was lost.
+    NextMarkerDecides,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 21] = [
+    pub const ALL: [Bug; 24] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -82,6 +88,9 @@ impl Bug {
         Bug::ReadsOpenTransactions,
         Bug::RepeatedCommitEndsNext,
         Bug::TokenIsEnough,
+        Bug::TrustsAbortIndex,
+        Bug::LostMarkerStays,
+        Bug::NextMarkerDecides,
     ];
 
     /// The name of the bug.
@@ -108,6 +117,9 @@ impl Bug {
             Bug::ReadsOpenTransactions => "reads-open-transactions",
             Bug::RepeatedCommitEndsNext => "repeated-commit-ends-next",
             Bug::TokenIsEnough => "token-is-enough",
+            Bug::TrustsAbortIndex => "trusts-abort-index",
+            Bug::LostMarkerStays => "lost-marker-stays",
+            Bug::NextMarkerDecides => "next-marker-decides",
         }
     }
 

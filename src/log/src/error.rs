@@ -149,6 +149,9 @@ pub enum AppendError {
         /// The batch's base offset.
         found: Offset,
     },
+    /// The follower was away for longer than `delete.retention.ms`, and must copy the whole log again.
+    #[error("the log is older than delete.retention.ms and may have missed deletions")]
+    MissedDeletes,
     /// The caller's leader epoch is over.
     #[error("the leader epoch {found} is over, the log has records of epoch {current}")]
     StaleEpoch {
@@ -185,7 +188,7 @@ impl AppendError {
             AppendError::Storage(err) => err.code(),
             AppendError::Producer(err) => err.code(),
             AppendError::LargerThanSegment { .. } => ErrorCode::MessageTooLarge,
-            AppendError::NotContinuous { .. } => ErrorCode::InvalidRequest,
+            AppendError::NotContinuous { .. } | AppendError::MissedDeletes => ErrorCode::InvalidRequest,
             AppendError::StaleEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             AppendError::Batch(err) => err.code(),
             AppendError::EpochOutOfOrder { .. } => ErrorCode::FencedLeaderEpoch,

@@ -74,6 +74,13 @@ impl LeaderEpochs {
         after.checked_sub(1).map(|i| self.entries[i].epoch)
     }
 
+    /// The epochs of the records in `[from, to)`. None starts below `from`.
+    pub fn between(&self, from: Offset, to: Offset) -> impl Iterator<Item = EpochStart> {
+        let first = self.entries.partition_point(|entry| entry.start <= from).saturating_sub(1);
+        let entries = self.entries[first..].iter().take_while(move |entry| entry.start < to);
+        entries.map(move |entry| EpochStart { start: entry.start.max(from), ..*entry })
+    }
+
     /// Whether [`LeaderEpochs::assign`] would change anything. Cheap, because it is called before every
     /// append.
     pub fn needs_assign(&self, epoch: LeaderEpoch, start: Offset) -> bool {

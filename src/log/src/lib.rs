@@ -30,9 +30,11 @@ mod reclaim;
 mod registry;
 mod saved_metadata;
 mod segment;
+mod segment_checkpoint;
 mod set_aside;
 pub mod state_file;
 pub mod storage;
+mod summary;
 mod tail;
 pub mod uuid_text;
 mod volume;
@@ -51,8 +53,8 @@ pub use log::{
 };
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,
-    DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, LogManager, LogManagerConfig,
-    NewLog,
+    DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, KnownTopicId, LogManager,
+    LogManagerConfig, NewLog,
 };
 pub use pool::{BufferPool, PooledBuffer};
 pub use producer_state::SequenceError;

@@ -41,6 +41,32 @@ pub fn read(storage: &dyn Storage, partition_dir: &Path) -> Result<Option<TopicI
     decode(&bytes).map(Some).map_err(|err| StateFileError::new(&path, err))
 }
 
+/// Writes the file again if it is damaged and the metadata knows the topic of the folder. `read` is the result of
+/// [`read`]. The file has no checksum, but ids are random: one that differs from the `known` one in a single
+/// character is a damaged copy of it.
+pub(crate) fn repair(
+    storage: &dyn Storage,
+    partition_dir: &Path,
+    read: Result<Option<TopicId>, StateFileError>,
+    known: impl FnOnce() -> Option<TopicId>,
+) -> Result<Option<TopicId>, StateFileError> {
+    let Some(known) = known() else { return read };
+    let is_damaged = match &read {
+        Ok(None) => false,
+        Ok(Some(found)) if *found == known => false,
+        Ok(Some(found)) => {
+            let (found, known) = (uuid_text::encode(&found.0), uuid_text::encode(&known.0));
+            found.chars().zip(known.chars()).filter(|(found, known)| found != known).count() == 1
+        }
+        Err(err) => err.is_corrupt(),
+    };
+    if !is_damaged {
+        return read;
+    }
+    tracing::warn!(path = %partition_dir.display(), "partition.metadata is damaged and is written again");
+    write(storage, partition_dir, known).map(|()| Some(known))
+}
+
 /// Writes the file of a partition's folder. The file is stable when this returns.
 pub fn write(storage: &dyn Storage, partition_dir: &Path, topic_id: TopicId) -> Result<(), StateFileError> {
     state_file::replace(storage, &partition_dir.join(PARTITION_METADATA), encode(topic_id).as_bytes())

@@ -171,6 +171,11 @@ impl Tail {
         id
     }
 
+    /// The next offset of the follower that is furthest behind.
+    pub fn slowest_reader(&self) -> Option<Offset> {
+        lock(&self.state).readers.iter().map(|reader| reader.next).min()
+    }
+
     /// Removes a follower.
     pub fn remove_reader(&self, id: u64) {
         let mut state = lock(&self.state);

@@ -10,14 +10,16 @@ use crate::data_dir;
 use crate::disk_space::DiskSpace;
 use crate::disk_watch::DiskWatch;
 use crate::error::StorageError;
-use crate::first_batches::FirstBatchFile;
+use crate::first_batches::FirstBatch;
 use crate::journal::{Journal, WriteError};
 use crate::log::Log;
 use crate::open_files::FileRoom;
 use crate::reclaim::Reclaimer;
 use crate::registry::Registry;
+use crate::segment_checkpoint::SegmentCheckpoint;
 use crate::state_file::StateFileError;
 use crate::storage::Storage;
+use crate::summary::SegmentSummary;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,7 +42,8 @@ pub(crate) struct Volume {
     pub journal: Journal,
     pub disk_space: DiskSpace,
     pub watch: DiskWatch,
-    pub first_batches: FirstBatchFile,
+    pub first_batches: SegmentCheckpoint<FirstBatch>,
+    pub summaries: SegmentCheckpoint<SegmentSummary>,
     pub file_room: Arc<FileRoom>,
     pub registry: Registry,
     failure: OnceLock<String>,
@@ -80,7 +83,8 @@ impl Volume {
         let (failure, observer, failure_callback) = (OnceLock::new(), OnceLock::new(), Mutex::default());
         let (syncs, checkpoints) = (Mutex::default(), Mutex::default());
         Arc::new(Volume {
-            first_batches: FirstBatchFile::new(Arc::clone(&storage), &path),
+            first_batches: SegmentCheckpoint::new(Arc::clone(&storage), &path),
+            summaries: SegmentCheckpoint::new(Arc::clone(&storage), &path),
             storage,
             path,
             queue,
@@ -242,15 +246,26 @@ impl Volume {
         self.write_some(CLEANER_CHECKPOINT, Log::cleaned_offset)
     }
 
-    /// Writes the first batches of the segments, if they have changed.
-    pub fn write_first_batches(&self) -> Result<(), StateFileError> {
-        self.first_batches.write(|| self.logs())
+    /// Writes the first batches and the summaries of the segments, if they have changed.
+    pub fn write_segment_checkpoints(&self) -> Result<(), StateFileError> {
+        let first_batches = self.first_batches.write(|| self.logs());
+        self.summaries.write(|| self.logs()).and(first_batches)
     }
 
-    /// Removes the first batches of segments that are gone, because other records may get their offsets.
-    /// Deletes the whole checkpoint if it cannot be written.
-    pub fn forget_first_batches(&self) -> Result<(), StateFileError> {
-        self.write_first_batches().or_else(|_| self.first_batches.remove())
+    /// Removes the first batches and the summaries of segments that are gone.
+    pub fn forget_segments(&self) -> Result<(), StateFileError> {
+        let first_batches = self.first_batches.forget_removed(|| self.logs());
+        self.summaries.forget_removed(|| self.logs()).and(first_batches)
+    }
+
+    /// Makes sure that no first batch and no summary on disk describes records of the log from `end` on. Does no
+    /// I/O if none does.
+    pub fn forget_segments_from(&self, log: &Log, end: Offset) -> Result<(), StateFileError> {
+        let (Some(id), partition) = (log.topic_id(), log.topic_partition().partition) else { return Ok(()) };
+        if self.first_batches.may_reach(id, partition, end) || self.summaries.may_reach(id, partition, end) {
+            self.forget_segments()?;
+        }
+        Ok(())
     }
 
     /// Notes that there is no cleaner checkpoint. So no such file is written before a log is compacted.
@@ -358,7 +373,7 @@ impl Volume {
             self.write_log_starts(),
             self.write_high_watermarks(),
             self.write_cleaner_offsets(),
-            self.forget_first_batches(),
+            self.forget_segments(),
         ];
         for err in all.iter().filter_map(|written| written.as_ref().err()) {
             tracing::warn!(dir = %self.path.display(), error = %err, "cannot write a checkpoint yet");

@@ -234,7 +234,8 @@ impl CleanJob {
                 // time, and compare with the steady clock, which is never ahead.
                 let Moment { wall, steady } = self.now;
                 let horizon = wall.max(steady).saturating_add_millis(self.log.0.config().delete_retention_ms);
-                let rules = Rules { log: &self.log.0, map: &self.map, end: self.end, now: steady, horizon };
+                let (log, unreplicated) = (&self.log.0, self.log.0.first_unreplicated());
+                let rules = Rules { log, map: &self.map, end: self.end, now: steady, horizon, unreplicated };
                 let generation = rewrite.step(
                     &self.log.0,
                     &rules,

@@ -23,6 +23,8 @@ pub(super) struct Rules<'a> {
     pub now: Timestamp,
     /// Tombstones that are cleaned for the first time stay until this time.
     pub horizon: Timestamp,
+    /// Tombstones and markers from this offset on stay, because a follower is on its way to them.
+    pub unreplicated: Offset,
 }
 
 impl Rules<'_> {
@@ -39,9 +41,11 @@ impl Rules<'_> {
     }
 
     /// Whether the batch's tombstones or its marker stayed for `delete.retention.ms` after their first
-    /// cleaning.
+    /// cleaning, and no follower still needs them.
     pub fn is_horizon_past(&self, batch: &BatchHeader) -> bool {
-        batch.attributes.has_delete_horizon() && batch.base_timestamp <= self.now
+        batch.attributes.has_delete_horizon()
+            && batch.base_timestamp <= self.now
+            && batch.last_offset() < self.unreplicated
     }
 }
 

@@ -41,6 +41,7 @@ impl AbortedTransaction {
 
 impl IndexEntry for AbortedTransaction {
     const SIZE: usize = 34;
+    const HAS_CHECKSUM: bool = true;
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&VERSION.to_be_bytes());

@@ -15,11 +15,17 @@ use std::path::{Path, PathBuf};
 
 /// Entries in memory are written to the file when they have this size, in bytes.
 const STORE_BYTES: usize = 4096;
+/// An index with a checksum is copied instead of mapped up to this size, in bytes. A later change of the file
+/// then cannot change what was checked.
+const COPY_BYTES: usize = 64 << 10;
 
 /// An index entry of fixed size.
 pub(crate) trait IndexEntry: Copy + fmt::Debug {
     /// The size of an entry in the file, in bytes.
     const SIZE: usize;
+    /// Whether the entries are checked with a checksum, because they cannot be compared with the log when they
+    /// are used.
+    const HAS_CHECKSUM: bool = false;
     fn encode(&self, out: &mut Vec<u8>);
     /// Decodes exactly `SIZE` bytes.
     fn decode(bytes: &[u8]) -> Self;
@@ -34,6 +40,10 @@ pub(crate) struct IndexFile<E> {
     tail: Vec<E>,
     last: Option<E>,
     mapping: Option<Mapping>,
+    /// The checksum of the stored entries, once they were read or written.
+    checksum: Option<u32>,
+    /// Whether the file was compared with the checksum since it was last unmapped.
+    is_checked: bool,
     /// Whether the content of the file is ignored. The first store then empties the file.
     fresh: bool,
     /// Whether some stored entries are not synced.
@@ -55,7 +65,17 @@ impl<E: fmt::Debug> fmt::Debug for IndexFile<E> {
 impl<E: IndexEntry> IndexFile<E> {
     /// An index without entries. The first store replaces the content of the file.
     pub fn empty(path: PathBuf) -> Self {
-        IndexFile { path, stored: 0, tail: Vec::new(), last: None, mapping: None, fresh: true, dirty: false }
+        IndexFile {
+            path,
+            stored: 0,
+            tail: Vec::new(),
+            last: None,
+            mapping: None,
+            checksum: Some(0),
+            is_checked: false,
+            fresh: true,
+            dirty: false,
+        }
     }
 
     /// Opens an index file. `None` if it does not exist, or if its length is not a multiple of the entry
@@ -85,6 +105,8 @@ impl<E: IndexEntry> IndexFile<E> {
             tail: Vec::new(),
             last,
             mapping: None,
+            checksum: (stored == 0).then_some(0),
+            is_checked: false,
             fresh: false,
             dirty: false,
         }))
@@ -139,6 +161,9 @@ impl<E: IndexEntry> IndexFile<E> {
     pub fn written(&mut self) {
         if self.tail.is_empty() && !self.fresh {
             return;
+        }
+        if E::HAS_CHECKSUM {
+            self.checksum = self.checksum.map(|checksum| checksum_with(checksum, &self.tail));
         }
         self.stored += self.tail.len();
         self.tail = Vec::new();
@@ -212,12 +237,14 @@ impl<E: IndexEntry> IndexFile<E> {
             None => None,
         };
         if len < self.stored {
+            let checksum = E::HAS_CHECKSUM.then(|| self.map(storage)).transpose()?;
+            let checksum = checksum.map(|bytes| crc32c::crc32c(&bytes[..len * E::SIZE]));
             // The file must not be shortened while it is mapped.
             self.mapping = None;
             let file = storage.open(&self.path, OpenMode::ReadWrite)?;
             file.set_len((len * E::SIZE) as u64)?;
             file.sync_data()?;
-            self.stored = len;
+            (self.stored, self.checksum) = (len, checksum);
         }
         self.tail.truncate(len - self.stored);
         self.last = last;
@@ -231,16 +258,45 @@ impl<E: IndexEntry> IndexFile<E> {
 
     /// Removes the memory map. The next lookup creates it again.
     pub fn unmap(&mut self) {
-        self.mapping = None;
+        (self.mapping, self.is_checked) = (None, false);
+    }
+
+    /// The checksum of all entries. `None` before the stored ones were read, and for entries without a checksum.
+    pub fn checksum(&self) -> Option<u32> {
+        self.checksum.filter(|_| E::HAS_CHECKSUM).map(|stored| checksum_with(stored, &self.tail))
     }
 
     fn map(&mut self, storage: &dyn Storage) -> io::Result<&[u8]> {
         if self.mapping.is_none() {
             let file = storage.open(&self.path, OpenMode::Read)?;
-            self.mapping = Some(file.map(self.stored * E::SIZE)?);
+            let len = self.stored * E::SIZE;
+            let is_copied = E::HAS_CHECKSUM && len <= COPY_BYTES;
+            let mapping: Mapping = if is_copied {
+                let mut bytes = vec![0; len];
+                file.read_exact_at(&mut bytes, 0)?;
+                Box::new(bytes)
+            } else {
+                file.map(len)?
+            };
+            // A large index is mapped again after each new entry. Checking it each time would take too long.
+            if E::HAS_CHECKSUM && (is_copied || !self.is_checked) {
+                let found = crc32c::crc32c((*mapping).as_ref());
+                if *self.checksum.get_or_insert(found) != found {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has changed"));
+                }
+                self.is_checked = true;
+            }
+            self.mapping = Some(mapping);
         }
         Ok(self.mapping.as_ref().map_or(&[], |mapping| (**mapping).as_ref()))
     }
+}
+
+/// The checksum of an index after these entries are added.
+pub(crate) fn checksum_with<E: IndexEntry>(checksum: u32, entries: &[E]) -> u32 {
+    let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
+    entries.iter().for_each(|entry| entry.encode(&mut bytes));
+    crc32c::crc32c_append(checksum, &bytes)
 }
 
 /// The path of a segment's file with this base offset and extension.

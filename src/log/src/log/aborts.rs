@@ -1,12 +1,14 @@
 //! Finds the aborted transactions in a range of the log, for readers of committed records and for compaction.
 //! Keeps their indexes complete.
 
+use super::producers::Unread;
 use super::segment_list::SegmentList;
 use super::{Appender, Log, producers};
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::AbortedTransaction;
-use crate::segment::Segment;
+use crate::segment::{Location, Segment};
 use std::sync::Arc;
+use std::{fmt, io};
 use thalweg_core::Offset;
 use thalweg_core::batch::BatchHeader;
 
@@ -94,7 +96,8 @@ impl Log {
         Ok(Aborted::new(found))
     }
 
-    /// [`Segment::aborted_between`] for the segment `segments[at]`. Builds a lost index again.
+    /// [`Segment::aborted_between`] for the segment `segments[at]`. Builds an index again that is lost or not
+    /// checked. If that needs batches which are damaged, nobody knows which records count, and the error says so.
     fn each_aborted(
         &self,
         segments: &SegmentList,
@@ -105,11 +108,13 @@ impl Log {
     ) -> Result<bool, ReadError> {
         let segment = &segments[at];
         segment.aborted_between(from, to, &mut each).or_else(|err| {
-            tracing::warn!(
-                partition = %self.topic_partition(), segment = %segment.base(), error = %err,
-                "building the index of aborted transactions again"
-            );
-            self.rebuild_aborts(segments, at)?;
+            if segment.base() >= to && self.open_before(segments, at)? >= to {
+                return Ok(false);
+            }
+            if self.is_damaged_at(segment.base()) {
+                return Err(self.damaged_from(from.min(segment.base()), segment.base()));
+            }
+            self.rebuild_aborts(segments, at, from, &err)?;
             let again = segment.aborted_between(from, to, &mut each);
             Ok(again
                 .map_err(|err| StorageError::io("read the aborted transactions of", &segment.path(), err))?)
@@ -125,7 +130,7 @@ impl Log {
         each: impl FnMut(AbortedTransaction),
     ) -> Result<(), ReadError> {
         let segments = self.segments();
-        if segment.has_aborts()
+        if segment.may_have_aborts()
             && let Some(at) = segments.iter().position(|other| Arc::ptr_eq(other, segment))
         {
             self.each_aborted(&segments, at, from, Offset(i64::MAX), each)?;
@@ -133,14 +138,52 @@ impl Log {
         Ok(())
     }
 
-    /// Builds the index of the segment `segments[at]` again from the log.
-    pub(super) fn rebuild_aborts(&self, segments: &SegmentList, at: usize) -> Result<(), ReadError> {
-        // The time only matters for the expiry of producers.
-        let now = thalweg_core::Timestamp::NONE;
-        let build = || producers::find_aborted(&self.location, segments, at, now);
-        if let Some(unwritten) = segments[at].rebuild_aborts(build)? {
+    /// The first offset of the oldest transaction that may have been open when the segment `segments[at]` began.
+    fn open_before(&self, segments: &SegmentList, at: usize) -> Result<Offset, ReadError> {
+        segments[at].open_before(|| {
+            let (producers, unread) = producers::producers_before(&self.location, segments, at)?;
+            let open = producers.first_undecided_offset().unwrap_or(segments[at].base());
+            Ok(unread.map_or(open, |_| Offset::ZERO))
+        })
+    }
+
+    /// Builds the index of the segment `segments[at]` again from the log, for a reader at `from`. `cause` is what
+    /// was wrong with it. If batches are damaged, the index stays as it is.
+    fn rebuild_aborts(
+        &self,
+        segments: &SegmentList,
+        at: usize,
+        from: Offset,
+        cause: &io::Error,
+    ) -> Result<(), ReadError> {
+        let segment = &segments[at];
+        if segment.are_aborts_known() {
+            tracing::warn!(
+                partition = %self.topic_partition(), segment = %segment.base(), error = %cause,
+                "building the index of aborted transactions again"
+            );
+        }
+        let build = || match producers::find_aborted(&self.location, segments, at)? {
+            (found, None) => Ok((found, true)),
+            (_, Some(Unread { segment, error })) => {
+                Err(error.unwrap_or_else(|| self.damaged_from(from.min(segment), segment)))
+            }
+        };
+        if let Some(unwritten) = segment.rebuild_aborts(build)? {
             self.undecided.abort_unwritten(unwritten);
         }
+        Ok(())
+    }
+
+    /// Builds the index of the active segment again, so that entries can be added to it. The caller holds the
+    /// append lock.
+    pub(super) fn rebuild_active_aborts(&self, cause: &dyn fmt::Display) -> Result<(), ReadError> {
+        let segments = self.segments();
+        tracing::warn!(partition = %self.topic_partition(), error = %cause, "building the index of aborted transactions again");
+        if let Some(unwritten) = build_what_is_readable(&self.location, &segments, segments.len() - 1)? {
+            self.undecided.abort_unwritten(unwritten);
+        }
+        self.set_segments(segments.to_vec());
         Ok(())
     }
 
@@ -152,7 +195,11 @@ impl Log {
             return;
         }
         let from = self.undecided.unwritten_abort();
-        match self.try_write_aborts(appender, from) {
+        let written = self.try_write_aborts(appender, from).or_else(|error| {
+            let is_rebuilt = error.is_lost_file() && self.rebuild_active_aborts(&error).is_ok();
+            if is_rebuilt { self.try_write_aborts(appender, from) } else { Err(error) }
+        });
+        match written {
             Ok(()) => self.undecided.aborts_written(from),
             Err(error) => {
                 tracing::warn!(partition = %self.topic_partition(), %error, "cannot store aborted transactions yet");
@@ -193,4 +240,16 @@ impl Log {
             self.tell_listener();
         }
     }
+}
+
+/// Builds the index of the segment `segments[at]` from the log. If batches are damaged, the index gets the entries
+/// of the others, and readers do not use it. Returns the first marker whose entry could not be stored.
+pub(super) fn build_what_is_readable(
+    location: &Location,
+    segments: &[Arc<Segment>],
+    at: usize,
+) -> Result<Option<Offset>, ReadError> {
+    segments[at].rebuild_aborts(|| {
+        producers::find_aborted(location, segments, at).map(|(found, unread)| (found, unread.is_none()))
+    })
 }

@@ -173,6 +173,7 @@ impl Log {
         self.check_fence(&appender, epoch, LogMode::Following)?;
         appender.now = appender.now.max(now);
         self.check_continues(&appender, &headers, epoch)?;
+        self.check_deletes(&mut appender, &config, &headers, now)?;
         let mut rest = Pieces::new(batches);
         let mut slices = Vec::new();
         let mut headers = &headers[..];

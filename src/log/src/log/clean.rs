@@ -1,7 +1,7 @@
 //! The log's part of compaction: which segments may be cleaned, and the swap of old segments for new ones.
 
 use super::roll::first_written;
-use super::{Lifecycle, Log};
+use super::{Lifecycle, Log, summaries};
 use crate::cleaner::{CleanError, Syncs};
 use crate::error::{ReadError, StorageError};
 use crate::producer_state::{ProducerEntry, ProducerStates};
@@ -202,6 +202,11 @@ impl Log {
         }))
     }
 
+    /// The first offset that a follower with an open stream has not read yet.
+    pub(crate) fn first_unreplicated(&self) -> Offset {
+        self.tail.slowest_reader().unwrap_or(Offset(i64::MAX))
+    }
+
     /// The last batch of each known producer. These batches must stay in the log.
     pub(crate) fn last_batches(&self) -> HashMap<ProducerId, LastBatch> {
         let appender = self.appender();
@@ -260,12 +265,6 @@ impl Log {
             self.discard_cleaned(cleaned);
             return Err(err.into());
         }
-        // Readers of the old segments must find their aborted transactions after the files are renamed.
-        if let Err(err) = old.iter().try_for_each(|segment| self.aborts_in(segment, Offset(i64::MAX), |_| {}))
-        {
-            self.discard_cleaned(cleaned);
-            return Err(err.into());
-        }
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         let place = self.place_of(old).filter(|_| self.may_clean(generation));
         let Some(at) = place else {
@@ -284,9 +283,11 @@ impl Log {
         };
         {
             // A concurrent roll changes the list of segments too.
-            let _appender = self.appender();
+            let appender = self.appender();
             new.inherit_last_write(old);
+            new.note_snapshot(old.last().and_then(|last| last.snapshot()));
             let mut segments = self.segments().to_vec();
+            summaries::note_closed(&new, segments[at + old.len()].base(), appender.epochs.epochs());
             segments.splice(at..at + old.len(), [Arc::new(new)]);
             // Remembered positions in the old file are not valid in the new one. Reads notice the new
             // generation and start again.

@@ -8,6 +8,7 @@
 //!   or swapped, also with a file of another partition. The rest of the log stays in use. The segment is
 //!   copied again from another replica ([`Log::begin_repair`]).
 
+use super::producers::Unread;
 use super::{Lifecycle, Log, producers};
 use crate::cleaner::CleanError;
 use crate::error::{ReadError, StorageError};
@@ -23,6 +24,8 @@ use thalweg_core::batch::{BatchIter, BatchRef, check_crc, empty_batch};
 use thalweg_core::planted::{Bug, is_any_planted, planted};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 
+/// The place of the base offset in a batch.
+const OFFSET_BYTES: Range<usize> = 0..8;
 /// The place of the leader epoch in a batch.
 const EPOCH_BYTES: Range<usize> = 12..16;
 
@@ -131,7 +134,7 @@ impl Log {
         if from >= self.high_watermark() || self.lifecycle() != Lifecycle::Open {
             return None;
         }
-        self.check_first_batch_at(from);
+        self.check_segment_at(from);
         match self.read(from, max_bytes, super::ReadBound::Stored, true) {
             Ok(read) if read.data.is_empty() => None,
             Ok(read) => {
@@ -187,7 +190,12 @@ impl Log {
         }
         let generation = self.clean_generation();
         // The new segment gets a new index of aborted transactions. They may have begun before it.
-        let producers = producers::producers_before(&self.location, &segments, at, Timestamp::NONE);
+        let producers =
+            producers::producers_before(&self.location, &segments, at).and_then(|found| match found {
+                // That segment is repaired first.
+                (_, Some(Unread { segment, error: Some(error) })) => Err(self.with_damage(segment, error)),
+                (producers, _) => Ok(producers),
+            });
         let begun = producers
             .map_err(CleanError::from)
             .and_then(|producers| Ok((producers, self.begin_cleaned(base, old.size(), generation)?)));
@@ -297,6 +305,19 @@ impl Log {
         Ok(())
     }
 
+    /// Reads the producer state again if it lacks the batches of a segment that was damaged.
+    fn complete_producers(&self) -> Result<(), ReadError> {
+        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut appender = self.appender();
+        if !appender.producers.is_incomplete() || self.lifecycle() != Lifecycle::Open {
+            return Ok(());
+        }
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        let reloaded = self.reload_producers(&mut appender, self.log_end_offset());
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        reloaded
+    }
+
     fn repair_error(&self, err: CleanError) -> StorageError {
         match err {
             CleanError::Storage(err) | CleanError::Read(ReadError::Storage(err)) => err,
@@ -388,7 +409,7 @@ impl SegmentRepair {
     /// Continues without another replica. Adds the intact batches of the damaged segment from
     /// [`next_offset`](SegmentRepair::next_offset) up to the next damage. If there is none, gives up the
     /// records up to the next intact batch, and returns their offsets. Readers skip them like compacted
-    /// records.
+    /// records. Transactions whose markers are among them get new ones.
     pub fn continue_alone(&mut self) -> Result<Option<Range<Offset>>, ReadError> {
         let (start, old) = (self.next, Arc::clone(&self.old));
         let epochs = self.log.appender().epochs.epochs().clone();
@@ -424,15 +445,16 @@ impl SegmentRepair {
         let epoch = epochs.epoch_at(start).unwrap_or(self.last_epoch).max(LeaderEpoch(0));
         // One batch spans at most this many offsets.
         let gap_end = gap_end.min(start.advance(i32::MAX.into()));
-        self.append(&empty_batch(start, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
-        // A transaction stays aborted, even if its marker is dropped. If the old index is lost too, nothing
-        // is known.
-        let mut aborted = Vec::new();
-        let _ = old.aborted_between(start, Offset(i64::MAX), |entry| aborted.push(entry));
-        if let Some(new) = &mut self.new {
-            let mut dropped =
-                aborted.into_iter().filter(|entry| (start..gap_end).contains(&entry.last_offset));
-            dropped.try_for_each(|entry| new.note_aborted(entry))?;
+        for (marker, at) in self.log.lost_markers(&old, &self.producers, start..gap_end)? {
+            let mut batch = marker.encode(at).to_vec();
+            batch[OFFSET_BYTES].copy_from_slice(&self.next.get().to_be_bytes());
+            batch[EPOCH_BYTES]
+                .copy_from_slice(&epochs.epoch_at(self.next).unwrap_or(epoch).get().to_be_bytes());
+            self.append(&batch, Offset::ZERO)?;
+        }
+        if self.next < gap_end {
+            let epoch = epochs.epoch_at(self.next).unwrap_or(epoch);
+            self.append(&empty_batch(self.next, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
         }
         Ok(Some(start..gap_end))
     }
@@ -448,8 +470,9 @@ impl SegmentRepair {
         let bytes = new.size();
         let old = [Arc::clone(&self.old)];
         self.log.swap_cleaned(new, &old, self.generation).map_err(|err| self.log.repair_error(err))?;
+        self.log.complete_producers().map_err(|err| self.log.repair_error(err.into()))?;
         self.log.damage().remove(&self.old.base());
-        self.log.check_first_batch_at(self.old.base());
+        self.log.check_segment_at(self.old.base());
         self.log.resume_cleaning();
         tracing::info!(
             partition = %self.log.topic_partition(), segment = %self.old.base(), bytes,

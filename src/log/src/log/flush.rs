@@ -402,9 +402,7 @@ impl Log {
             appender.active.seal_without_index()?;
         }
         self.write_aborts(&appender);
-        if is_complete {
-            appender.producers.take_snapshot(storage, &self.location.dir)?;
-        }
+        self.summarize_active(&mut appender, is_complete.then_some(storage))?;
         // An epoch without records need not be stored, because it starts at the log's end.
         if appender.epochs.unwritten_from().is_some_and(|from| from < self.log_end_offset()) {
             match batch {

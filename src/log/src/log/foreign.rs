@@ -29,9 +29,9 @@ impl Log {
         Ok(())
     }
 
-    /// Checks the first batch of the segment that starts at `from`, or of the oldest segment if the log
-    /// starts there. Remembers the batch if it was not known.
-    pub(super) fn check_first_batch_at(&self, from: Offset) {
+    /// Checks the first batch and the indexes of the segment that starts at `from`, or of the oldest segment if the
+    /// log starts there. Remembers the batch if it was not known.
+    pub(super) fn check_segment_at(&self, from: Offset) {
         let starts_here = || {
             let segments = self.segments();
             let at = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
@@ -49,6 +49,7 @@ impl Log {
         if segment.is_foreign() {
             self.report_damage(segment.base(), REASON);
         }
+        self.check_indexes(&segment);
     }
 }
 

@@ -15,11 +15,32 @@ const MAX_INFLATED_BYTES: usize = 256 << 20;
 /// lock and waits.
 const OPTIMISTIC_LOOKUPS: usize = 3;
 
+/// One lookup reads at most about this many bytes to check time indexes that have no summary. The background scan
+/// checks the others.
+const MAX_CHECKED_BYTES: u64 = 64 << 20;
+
 impl Log {
     /// The first record, by offset, with a timestamp at or after `at`. Ignores the high watermark: the caller
     /// must compare.
     pub fn offset_for_timestamp(&self, at: Timestamp) -> Result<Option<(Offset, Timestamp)>, ReadError> {
-        self.retry_while_changing(|| self.find_timestamp(at))
+        self.retry_while_changing(|| self.check_time_indexes().and_then(|()| self.find_timestamp(at)))
+    }
+
+    fn check_time_indexes(&self) -> Result<(), ReadError> {
+        let mut bytes = 0;
+        for segment in
+            self.segments().iter().filter(|segment| !segment.is_time_checked() && !segment.is_foreign())
+        {
+            if bytes + segment.size() <= MAX_CHECKED_BYTES {
+                bytes += segment.size();
+                match segment.check_time_index() {
+                    // The lookup reports the damage if it needs these batches.
+                    Ok(()) | Err(ReadError::Corrupt { .. }) => {}
+                    Err(err) => return Err(err),
+                }
+            }
+        }
+        Ok(())
     }
 
     fn find_timestamp(&self, at: Timestamp) -> Result<Option<(Offset, Timestamp)>, ReadError> {
@@ -39,7 +60,7 @@ impl Log {
 
     /// The first record with the largest timestamp of the log, and that timestamp.
     pub fn max_timestamp_offset(&self) -> Result<Option<(Offset, Timestamp)>, ReadError> {
-        self.retry_while_changing(|| self.find_max_timestamp())
+        self.retry_while_changing(|| self.check_time_indexes().and_then(|()| self.find_max_timestamp()))
     }
 
     fn find_max_timestamp(&self) -> Result<Option<(Offset, Timestamp)>, ReadError> {

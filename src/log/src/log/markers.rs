@@ -6,7 +6,7 @@ use crate::error::AppendError;
 use crate::producer_state::{MarkerCheck, ProducerEntry, ProducerStates, SequenceError};
 use std::cmp::Reverse;
 use thalweg_core::batch::{Limits, ValidBatch};
-use thalweg_core::transaction::EndMarker;
+use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// When the sync of a marker is requested.
@@ -46,17 +46,18 @@ impl Log {
         })
     }
 
-    /// Aborts the transaction that the producer has had open since `first_offset`, without its coordinator.
+    /// Ends the transaction that the producer has had open since `first_offset`, without its coordinator's marker.
     /// The producer must take a new epoch.
-    pub fn abort_transaction(
+    pub fn end_transaction(
         &self,
         id: ProducerId,
         first_offset: Offset,
+        outcome: Outcome,
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
         self.append_checked_marker(epoch, now.into(), Flush::Now, |producers| {
-            Ok((producers.abort_marker(id, first_offset)?, MarkerCheck::Append))
+            Ok((producers.marker_for(id, first_offset, outcome)?, MarkerCheck::Append))
         })
     }
 
@@ -100,6 +101,16 @@ impl Log {
             .producers
             .get(id)
             .is_some_and(|entry| entry.producer_epoch == epoch && entry.current_txn_first_offset.is_some())
+    }
+
+    /// The first offset of the oldest open transaction. It may be below the log's start.
+    pub fn first_open_offset(&self) -> Option<Offset> {
+        self.appender().producers.first_undecided_offset()
+    }
+
+    /// The producers with an open transaction, the oldest transaction first.
+    pub fn open_transactions(&self) -> Vec<ProducerEntry> {
+        self.appender().producers.open_transactions().cloned().collect()
     }
 
     /// The producers that the log knows, ordered by id. If there are more than `limit`, those with an open

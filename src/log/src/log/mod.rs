@@ -21,7 +21,9 @@ mod fence;
 mod flush;
 mod foreign;
 mod lookup;
+mod lost_markers;
 mod markers;
+mod missed_deletes;
 mod open;
 mod pieces;
 mod producers;
@@ -31,6 +33,7 @@ mod recover;
 mod retention;
 mod roll;
 mod segment_list;
+mod summaries;
 mod truncate;
 mod undecided;
 
@@ -138,6 +141,7 @@ struct Appender {
     /// any write is allowed.
     fence: Option<Fence>,
     producers: ProducerStates,
+    copying: missed_deletes::Copying,
     /// Closed segments that are not synced yet, oldest first.
     unsynced: Vec<Arc<Segment>>,
     /// Number of records since the last sync started.

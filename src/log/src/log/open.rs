@@ -1,10 +1,11 @@
 //! Opens a log after a clean shutdown, or recovers it after a crash.
 
-use super::producers::{self, Restored};
+use super::producers::{self, Restored, Unread};
 use super::recover::{self, Recovered, RecoveryInput};
 use super::segment_list::SegmentList;
+use super::summaries::{self, StoredSummaries};
 use super::undecided::Undecided;
-use super::{Appender, CutFile, Log, cut, foreign};
+use super::{Appender, CutFile, Log, aborts, cut, foreign};
 use crate::config::LogConfig;
 use crate::data_dir;
 use crate::error::{OpenError, ReadError, StorageError};
@@ -13,7 +14,7 @@ use crate::journal::JournaledRecords;
 use crate::leader_epoch::{self, EpochStart, LeaderEpochFile, LeaderEpochs};
 use crate::pool::Memory;
 use crate::producer_state::{EndedTransaction, ProducerStates};
-use crate::segment::{BatchScan, LOG_EXTENSION, Location, Segment, finish_swaps};
+use crate::segment::{LOG_EXTENSION, Location, Segment, finish_swaps};
 use crate::tail::Tail;
 use crate::volume::Volume;
 use std::collections::BTreeSet;
@@ -84,6 +85,7 @@ impl Log {
         // After a crash, the file that the foreign one replaced may have had records above the recovery
         // point.
         let lacks_end = foreign::mark(&open, &mut segments) && !open.clean;
+        let stored = StoredSummaries::apply(&open, &segments);
         let trusted = if open.clean { trusted_end(&segments, open.recovery_point) } else { None };
         let recovery_point = open.recovery_point.unwrap_or(Offset::ZERO);
         let known_start = known_start(location, open.clean, open.log_start, segments[0].base())?;
@@ -123,7 +125,7 @@ impl Log {
                 "records that were stable are lost: the disk is damaged"
             );
         }
-        let mut epochs = open_epochs(location, &found, recovery_point)?;
+        let mut epochs = open_epochs(location, &found, recovery_point, &stored)?;
         let Recovered { mut segments, mut end, scanned, damaged: unscanned, .. } = found;
         if end < open.log_start {
             // The remaining records were deleted before the crash.
@@ -131,8 +133,7 @@ impl Log {
             end = open.log_start;
             epochs.clear()?;
         }
-        let (segments, mut damaged) =
-            check_segments(location, config, segments, &open, known_start, &lost_aborts)?;
+        let (segments, mut damaged) = check_segments(segments, &open, known_start, &lost_aborts, &stored)?;
         let is_left = |base: Offset| segments.iter().any(|segment| segment.base() == base);
         let noted = unscanned.into_iter().filter(|part| part.must_be_noted && is_left(part.segment));
         damaged.extend(noted.map(|part| (part.segment, part.reason)));
@@ -140,9 +141,17 @@ impl Log {
         let log_start = open.log_start.max(segments[0].base());
         epochs.truncate_from_start(log_start)?;
         let high_watermark = open.high_watermark.clamp(log_start, end);
-        let unwritten_abort = build_aborts(location, &segments, &scanned, *now)?;
-        let Restored { producers, uncommitted } =
+        let unwritten_abort = build_aborts(location, &segments, &scanned)?;
+        let Restored { producers, uncommitted, unread } =
             open_producers(location, &segments, end, high_watermark, *now)?;
+        if let Some(Unread { segment, error: Some(error) }) = unread {
+            damaged.insert(0, (segment, error.to_string()));
+        }
+        let ends = segments.iter().skip(1).map(|next| next.base()).chain([end]);
+        segments
+            .iter()
+            .zip(ends)
+            .for_each(|(segment, end)| summaries::note_closed(segment, end, epochs.epochs()));
         for segment in &segments[..segments.len() - 1] {
             // Call this twice, because the first call only clears the mark for recent use.
             segment.release_if_unused();
@@ -160,6 +169,7 @@ impl Log {
             active,
             epochs,
             fence: None,
+            copying: Default::default(),
             producers,
             unsynced: Vec::new(),
             since_flush: 0,
@@ -200,6 +210,7 @@ impl Log {
             active: Arc::clone(&active),
             epochs: LeaderEpochFile::empty(Arc::clone(&location.storage), &location.dir),
             fence: None,
+            copying: Default::default(),
             producers: ProducerStates::new(Offset::ZERO),
             unsynced: Vec::new(),
             since_flush: 0,
@@ -389,31 +400,44 @@ type Damaged = Vec<(Offset, String)>;
 /// one begins, even after compaction. An empty segment takes the place of a missing one until the records are
 /// copied from another replica.
 fn check_segments(
-    location: &Location,
-    config: &LogConfig,
     segments: Vec<Arc<Segment>>,
     open: &OpenLog,
     known_start: Offset,
     lost_aborts: &BTreeSet<Offset>,
+    stored: &StoredSummaries,
 ) -> Result<(Vec<Arc<Segment>>, Damaged), OpenError> {
+    let OpenLog { location, config, .. } = open;
     // Other software compacts a log without keeping the end of each segment.
     let may_skip = config.cleanup_compact && open.cleaned.is_none();
     let (mut whole, mut damaged) = (Vec::with_capacity(segments.len()), Damaged::new());
     let missing =
         |from: Offset, to: Offset| format!("the segment with the records {from} to {to} is missing");
-    let placeholder = |base, end| {
+    // `before` is the segment whose end is missing, if there is one.
+    let placeholder = |base, end, before: Option<&Segment>| {
         let created = Segment::create(location.clone(), base, config)?;
-        match lost_aborts.range(base..end).copied().collect::<Vec<_>>()[..] {
-            // The file has the right name already.
-            [lost] if lost == base => created.found_abort_index(),
-            ref lost => lost.iter().for_each(|lost| created.adopt_aborts(*lost)),
+        let cut = before.filter(|before| stored.covering(before.base(), end).is_some());
+        let adopt =
+            |cut: &Segment| cut.aborted_between(base, Offset(i64::MAX), |entry| created.note_aborted(entry));
+        if cut.is_none_or(|cut| adopt(cut).is_err()) {
+            match lost_aborts.range(base..end).copied().collect::<Vec<_>>()[..] {
+                // The file has the right name already.
+                [lost] if lost == base => created.found_abort_index(),
+                ref lost => lost.iter().for_each(|lost| created.adopt_aborts(*lost)),
+            }
+            match stored
+                .covering(base, end)
+                .filter(|_| lost_aborts.range(base.advance(1)..end).next().is_none())
+            {
+                Some(summary) => created.expect(summary),
+                None => created.doubt_aborts(),
+            }
         }
         Ok::<_, std::io::Error>(Arc::new(created))
     };
     let first = segments[0].base();
     if known_start < first {
         damaged.push((known_start, missing(known_start, Offset(first.get() - 1))));
-        let created = placeholder(known_start, first);
+        let created = placeholder(known_start, first, None);
         whole.push(created.map_err(|err| StorageError::io("create a segment in", &location.dir, err))?);
     }
     for (i, segment) in segments.iter().enumerate() {
@@ -429,7 +453,7 @@ fn check_segments(
             Ok(end) if end == base => damaged.push((base, missing(base, Offset(next.get() - 1)))),
             Ok(end) if end > base && end < next => {
                 let reason = missing(end, Offset(next.get() - 1));
-                match placeholder(end, next) {
+                match placeholder(end, next, Some(segment)) {
                     Ok(created) => {
                         whole.push(created);
                         damaged.push((end, reason));
@@ -474,16 +498,22 @@ fn open_epochs(
     location: &Location,
     found: &Recovered,
     recovery_point: Offset,
+    stored: &StoredSummaries,
 ) -> Result<LeaderEpochFile, OpenError> {
     let open = LeaderEpochFile::open(Arc::clone(&location.storage), &location.dir);
-    let (mut epochs, known) = match open {
-        Ok(file) => (file.epochs().clone(), Some(file)),
+    let mut known = match open {
+        Ok(file) => Some(file),
         Err(err) if err.is_corrupt() => {
-            tracing::warn!(partition = %location.partition, error = %err, "rebuilding the leader epochs");
-            (epochs_of(&found.segments)?, None)
+            tracing::warn!(partition = %location.partition, error = %err, "the leader epochs are damaged");
+            None
         }
         Err(err) => return Err(err.into()),
     };
+    let mut epochs = known.as_ref().map_or_else(LeaderEpochs::default, |file| file.epochs().clone());
+    if let Some(corrected) = stored.correct_epochs(&epochs, &found.segments, found.scanned_from)? {
+        tracing::info!(partition = %location.partition, "read leader epochs from the batches again");
+        (epochs, known) = (corrected, None);
+    }
     // From `scanned_from` on the scan is right, and below it the file is right. In a damaged part, the file
     // knows where an epoch began.
     let is_unread =
@@ -508,19 +538,6 @@ fn open_epochs(
         return Ok(file);
     }
     Ok(LeaderEpochFile::rebuilt(Arc::clone(&location.storage), &location.dir, epochs)?)
-}
-
-/// Reads the leader epochs from the batches.
-fn epochs_of(segments: &[Arc<Segment>]) -> Result<LeaderEpochs, ReadError> {
-    let mut epochs = LeaderEpochs::default();
-    for segment in segments {
-        let file = segment.open_file()?;
-        let mut scan = BatchScan::headers(&*file, 0, segment.size());
-        while let Some(batch) = scan.next().map_err(|err| segment.scan_error(err))? {
-            epochs.assign(batch.header.leader_epoch, batch.header.base_offset);
-        }
-    }
-    Ok(epochs)
 }
 
 /// Removes the indexes of aborted transactions that belong to no segment. The empty segments that stand for
@@ -548,27 +565,35 @@ fn build_aborts(
     location: &Location,
     segments: &[Arc<Segment>],
     scanned: &[(Offset, bool)],
-    now: Timestamp,
 ) -> Result<Option<Offset>, OpenError> {
     let mut unwritten = None;
     let active = segments.len() - 1;
+    if segments[active].size() == 0 && !segments[active].has_aborts() {
+        segments[active].note_no_aborts();
+    }
     for (at, segment) in segments.iter().enumerate() {
         // The scanned segments are in order too.
         let has_markers = match scanned.binary_search_by_key(&segment.base(), |(base, _)| *base) {
             Ok(found) => scanned[found].1,
-            Err(_) if at == active && segment.load_aborts().is_err() => true,
-            Err(_) => continue,
+            Err(_) if at < active => continue,
+            Err(_) => {
+                let Err(error) = segment.load_aborts() else { continue };
+                tracing::warn!(
+                    partition = %location.partition, segment = %segment.base(), %error,
+                    "building the index of aborted transactions again"
+                );
+                true
+            }
         };
-        if has_markers || segment.has_aborts() {
-            let build = || {
-                if has_markers {
-                    producers::find_aborted(location, segments, at, now)
-                } else {
-                    Ok(Vec::new())
-                }
-            };
-            unwritten = unwritten.or(segment.rebuild_aborts(build)?);
-        }
+        let built = match has_markers {
+            true => aborts::build_what_is_readable(location, segments, at)?,
+            false if segment.has_aborts() => segment.rebuild_aborts(|| Ok((Vec::new(), true)))?,
+            false => {
+                segment.note_no_aborts();
+                None
+            }
+        };
+        unwritten = unwritten.or(built);
     }
     Ok(unwritten)
 }

@@ -5,7 +5,7 @@ use crate::index::aborted::AbortedTransaction;
 use crate::producer_state::{EndedTransaction, ProducerBatch, ProducerStates};
 use crate::segment::{BatchScan, Location, ScanError, Segment};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchHeader, BatchRef};
+use thalweg_core::batch::{BatchHeader, BatchRef, check_crc};
 use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{Offset, Timestamp};
 
@@ -48,56 +48,79 @@ pub(super) fn apply(
     }
 }
 
+/// A segment of which not all batches could be read.
+pub(super) struct Unread {
+    /// Its base offset.
+    pub segment: Offset,
+    /// What was found in it. `None` if the segment is missing or foreign, which is known since the log was opened.
+    pub error: Option<ReadError>,
+}
+
 /// Updates the producer state with all batches from its end offset to `end`. Passes each transaction that
-/// ends there to `ended`, with the segment of its marker.
-pub(super) fn replay(
+/// ends there to `ended`. Skips damage, and returns the first one.
+fn replay(
     producers: &mut ProducerStates,
     segments: &[Arc<Segment>],
     end: Offset,
     now: Timestamp,
-    mut ended: impl FnMut(&Segment, EndedTransaction),
-) -> Result<(), ReadError> {
+    checks_all: bool,
+    mut ended: impl FnMut(EndedTransaction),
+) -> Result<Option<Unread>, ReadError> {
     let from = producers.map_end_offset();
     let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
-    for segment in segments[first..].iter().filter(|segment| !segment.is_foreign()) {
-        let start = match segment.locate(from) {
-            Ok(Some(start)) => start,
-            Ok(None) => continue,
-            Err(err @ ReadError::Corrupt { .. }) => {
-                // The producers in this segment are only forgotten. They continue with a new epoch.
-                tracing::warn!(error = %err, "a damaged segment says nothing of its producers");
-                continue;
-            }
-            Err(err) => return Err(err),
-        };
-        let file = segment.open_file()?;
-        let mut scan = segment.scan_headers(&*file, start.position);
-        loop {
-            let next = scan.next().and_then(|batch| {
-                let Some(batch) = batch else { return Ok(None) };
-                let is_control = batch.header.attributes.is_control();
-                let marker = if is_control { marker_in(&batch.header, scan.batch(&batch)?) } else { None };
-                Ok(Some((batch.header, marker)))
-            });
-            let (header, marker) = match next {
-                Ok(Some(next)) => next,
-                Ok(None) => break,
-                Err(err @ ScanError::Io(_)) => return Err(segment.scan_error(err)),
-                Err(err @ ScanError::Bad { .. }) => {
-                    let err = segment.scan_error(err);
-                    tracing::warn!(error = %err, "a damaged segment does not tell of all its producers");
-                    break;
+    let mut unread = None;
+    for segment in segments[first..].iter().filter(|segment| segment.base() < end) {
+        let error = if segment.is_foreign() || segment.size() == 0 {
+            None
+        } else {
+            let read = each_batch(segment, from, checks_all, |header, marker| {
+                if header.next_offset() <= end
+                    && let Some(transaction) = apply(producers, header, marker, now)
+                {
+                    ended(transaction);
                 }
-            };
-            if header.next_offset() <= end
-                && let Some(transaction) = apply(producers, &header, marker.as_ref(), now)
-            {
-                ended(segment, transaction);
+            });
+            match read {
+                Ok(()) => continue,
+                Err(err @ ReadError::Corrupt { .. }) => Some(err),
+                Err(err) => return Err(err),
+            }
+        };
+        unread.get_or_insert(Unread { segment: segment.base(), error });
+    }
+    producers.advance_map_end(end);
+    Ok(unread)
+}
+
+/// Passes the batches of a segment from `from` on to `each`, with their markers. Checks the checksums of the
+/// markers, and with `checks_all` of all batches. Goes on after a damaged marker, and reports it at the end.
+pub(super) fn each_batch(
+    segment: &Segment,
+    from: Offset,
+    checks_all: bool,
+    mut each: impl FnMut(&BatchHeader, Option<&EndMarker>),
+) -> Result<(), ReadError> {
+    let Some(start) = segment.locate(from)? else { return Ok(()) };
+    let file = segment.open_file()?;
+    let mut scan = match checks_all {
+        true => BatchScan::checked(&*file, start.position, segment.size()),
+        false => segment.scan_headers(&*file, start.position),
+    };
+    let mut result = Ok(());
+    while let Some(batch) = scan.next().map_err(|err| segment.scan_error(err))? {
+        if !batch.header.attributes.is_control() {
+            each(&batch.header, None);
+            continue;
+        }
+        let bytes = scan.batch(&batch).map_err(|err| segment.scan_error(err.into()))?;
+        match check_crc(bytes) {
+            Ok(_) => each(&batch.header, marker_in(&batch.header, bytes).as_ref()),
+            Err(reason) => {
+                result = Err(segment.scan_error(ScanError::Bad { position: batch.position, reason }))
             }
         }
     }
-    producers.advance_map_end(end);
-    Ok(())
+    result
 }
 
 /// The producer state of a log that was opened or truncated.
@@ -106,6 +129,8 @@ pub(super) struct Restored {
     /// The transactions whose markers are not below the high watermark. Those that were committed before the
     /// newest snapshot are missing.
     pub uncommitted: Vec<EndedTransaction>,
+    /// The first segment that is missing from the state.
+    pub unread: Option<Unread>,
 }
 
 /// Reads the producer state of a log that ends at `end`: the newest snapshot, and the batches after it.
@@ -117,17 +142,25 @@ pub(super) fn restore(
     now: Timestamp,
 ) -> Result<Restored, ReadError> {
     let (storage, dir) = (&*location.storage, &location.dir);
-    let loaded = ProducerStates::load(storage, dir, before_first(segments), end, now);
+    let loaded =
+        ProducerStates::load(storage, dir, before_first(segments), end, now, &|at| checksum_at(segments, at));
     let mut producers = loaded.map_err(StorageError::from)?;
     let mut uncommitted = Vec::new();
-    replay(&mut producers, segments, end, now, |_, ended| {
+    let unread = replay(&mut producers, segments, end, now, false, |ended| {
         if ended.marker >= high_watermark {
             uncommitted.push(ended);
         }
     })?;
+    producers.set_incomplete(unread.is_some());
     uncommitted.extend(uncommitted_aborts(segments, end, high_watermark));
     restore_older_batches(&mut producers, segments)?;
-    Ok(Restored { producers, uncommitted })
+    Ok(Restored { producers, uncommitted, unread })
+}
+
+/// The checksum of the snapshot that was written at `offset`, if it is known.
+fn checksum_at(segments: &[Arc<Segment>], offset: Offset) -> Option<u32> {
+    let before = segments.partition_point(|segment| segment.base() < offset).checked_sub(1)?;
+    segments[before].snapshot().filter(|(at, _)| *at == offset).map(|(_, checksum)| checksum)
 }
 
 /// The aborted transactions whose markers are in `[high_watermark, end)`.
@@ -139,7 +172,7 @@ fn uncommitted_aborts(
     let first = segments.partition_point(|segment| segment.base() <= high_watermark).saturating_sub(1);
     let mut found = Vec::new();
     for segment in &segments[first..] {
-        let listed = segment.aborted_between(high_watermark, Offset(i64::MAX), |aborted| {
+        let listed = segment.listed_between(high_watermark, Offset(i64::MAX), |aborted| {
             found.push(EndedTransaction {
                 producer_id: aborted.producer_id,
                 outcome: Outcome::Abort,
@@ -163,35 +196,50 @@ fn before_first(segments: &[Arc<Segment>]) -> Offset {
     Offset(segments[0].base().get().saturating_sub(1))
 }
 
-/// The producer state before the first batch of the segment `segments[at]`.
+/// The producer state before the first batch of the segment `segments[at]`, and the first segment that is missing
+/// from it.
 pub(super) fn producers_before(
     location: &Location,
     segments: &[Arc<Segment>],
     at: usize,
-    now: Timestamp,
-) -> Result<ProducerStates, ReadError> {
+) -> Result<(ProducerStates, Option<Unread>), ReadError> {
     let (storage, dir, base) = (&*location.storage, &location.dir, segments[at].base());
-    let loaded = ProducerStates::load_before(storage, dir, before_first(segments), base, now);
+    // The time only matters for the expiry of producers.
+    let now = Timestamp::NONE;
+    let loaded = ProducerStates::load_before(storage, dir, before_first(segments), base, now, &|at| {
+        checksum_at(segments, at)
+    });
     let mut producers = loaded.map_err(StorageError::from)?;
+    let mut unread = None;
     if producers.map_end_offset() < base {
-        replay(&mut producers, &segments[..at], base, now, |_, _| {})?;
+        unread = replay(&mut producers, &segments[..at], base, now, true, drop)?;
     }
-    Ok(producers)
+    Ok((producers, unread))
 }
 
-/// Reads the index of aborted transactions of the segment `segments[at]` from the log.
+/// Reads the index of aborted transactions of the segment `segments[at]` from the log. Also returns the first
+/// segment that was needed and could not be read.
 pub(super) fn find_aborted(
     location: &Location,
     segments: &[Arc<Segment>],
     at: usize,
-    now: Timestamp,
-) -> Result<Vec<AbortedTransaction>, ReadError> {
-    let mut producers = producers_before(location, segments, at, now)?;
-    let mut found = Vec::new();
-    replay(&mut producers, &segments[at..=at], Offset(i64::MAX), now, |_, ended| {
-        found.extend(index_entry(&ended))
-    })?;
-    Ok(found)
+) -> Result<(Vec<AbortedTransaction>, Option<Unread>), ReadError> {
+    if at + 1 == segments.len() && segments[at].size() == 0 {
+        return Ok((Vec::new(), None));
+    }
+    let (mut producers, before) = producers_before(location, segments, at)?;
+    let (mut found, mut has_abort) = (Vec::new(), false);
+    let unread =
+        replay(&mut producers, &segments[at..=at], Offset(i64::MAX), Timestamp::NONE, true, |ended| {
+            found.extend(index_entry(&ended))
+        })?;
+    // Earlier damage matters only if a transaction is aborted here, which may have begun there.
+    if before.is_some() && unread.is_none() {
+        each_batch(&segments[at], Offset::ZERO, false, |_, marker| {
+            has_abort |= marker.is_some_and(|marker| marker.outcome == Outcome::Abort);
+        })?;
+    }
+    Ok((found, unread.or(before.filter(|_| has_abort))))
 }
 
 /// The index entry of a transaction. `None` if it was committed.

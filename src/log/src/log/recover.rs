@@ -202,9 +202,7 @@ fn reopen(location: &Location, config: &LogConfig, segment: &Segment) -> Result<
     segment.close_file();
     let opened = Segment::open(location.clone(), segment.base(), config);
     let opened = opened.map_err(|err| StorageError::io("open a segment in", &location.dir, err))?;
-    if segment.has_aborts() {
-        opened.found_abort_index();
-    }
+    opened.inherit_aborts(segment);
     Ok(Arc::new(opened))
 }
 

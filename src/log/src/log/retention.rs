@@ -1,6 +1,6 @@
 //! Deletes old records: retention by age and size, and delete-records. Never passes the high watermark.
 
-use super::{Appender, Lifecycle, Log};
+use super::{Appender, Lifecycle, Log, summaries};
 use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
 use crate::segment::Segment;
@@ -175,6 +175,9 @@ impl Log {
         let mut appender = self.appender();
         let cut = appender.epochs.truncate_from_start(self.log_start_offset());
         self.update_unwritten_epochs(&appender);
+        if let [first, next, ..] = &self.segments()[..] {
+            summaries::note_closed(first, next.base(), appender.epochs.epochs());
+        }
         if let Err(err) = cut {
             tracing::warn!(partition = %self.topic_partition(), error = %err, "cannot shorten the leader epochs yet");
         }

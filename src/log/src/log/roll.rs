@@ -82,7 +82,7 @@ impl Log {
         // Take the snapshot before the first batch of the new segment, so that a restart replays at most one
         // segment. If a crash shortens the log, the next start deletes the snapshot, because it is above the
         // log's end.
-        appender.producers.take_snapshot(&*self.location.storage, &self.location.dir)?;
+        self.summarize_active(appender, Some(&*self.location.storage))?;
         let new = self.create_segment(base, config)?;
         // This is needed even if its batches are already stable, because its indexes are not.
         appender.unsynced.push(old);

@@ -11,18 +11,18 @@ pub(crate) type Segments = Arc<SegmentList>;
 #[derive(Debug)]
 pub(crate) struct SegmentList {
     all: Vec<Arc<Segment>>,
-    /// The indexes of the segments with markers of aborted transactions. Readers of committed records look
+    /// The indexes of the segments that may have markers of aborted transactions. Readers of committed records look
     /// only at these, because a log may have thousands of segments and few aborted transactions.
     with_aborts: Vec<usize>,
 }
 
 impl SegmentList {
     pub fn new(all: Vec<Arc<Segment>>) -> SegmentList {
-        let with_aborts = (0..all.len()).filter(|at| all[*at].has_aborts()).collect();
+        let with_aborts = (0..all.len()).filter(|at| all[*at].may_have_aborts()).collect();
         SegmentList { all, with_aborts }
     }
 
-    /// The indexes of the segments from `first` on that have markers of aborted transactions.
+    /// The indexes of the segments from `first` on that may have markers of aborted transactions.
     pub fn with_aborts_from(&self, first: usize) -> &[usize] {
         &self.with_aborts[self.with_aborts.partition_point(|at| *at < first)..]
     }

@@ -1,5 +1,6 @@
 //! Removes records from the end of the log. A follower does this when its leader's log differs.
 
+use super::producers::Unread;
 use super::{Appender, Lifecycle, Log, LogMode, producers};
 use crate::error::{ReadError, StorageError};
 use crate::producer_state::ProducerStates;
@@ -186,8 +187,7 @@ impl Log {
         segment.truncate(position)?;
         segment.load_index()?;
         if let Err(err) = segment.truncate_aborts(end) {
-            tracing::warn!(path = %segment.path().display(), error = %err, "building the index of aborted transactions again");
-            self.rebuild_aborts(&self.segments(), keep - 1)?;
+            self.rebuild_active_aborts(&err)?;
         }
         appender.active = Arc::clone(segment);
         appender.first_written = None;
@@ -286,10 +286,7 @@ impl Log {
             self.volume.lower_high_watermark(name, end)?;
             // The cleaned offset must not cover the records that replace the removed ones.
             self.volume.lower_cleaner_offset(name, end)?;
-            if self.topic_id().is_some_and(|id| self.volume.first_batches.may_reach(id, name.partition, end))
-            {
-                self.volume.forget_first_batches()?;
-            }
+            self.volume.forget_segments_from(self, end)?;
             if before[3] > start.get() {
                 self.volume.lower_log_start(name, start)?;
             }
@@ -305,10 +302,14 @@ impl Log {
         Ok(())
     }
 
-    fn reload_producers(&self, appender: &mut Appender, end: Offset) -> Result<(), ReadError> {
+    /// Reads the producer state of the log that ends at `end` again.
+    pub(super) fn reload_producers(&self, appender: &mut Appender, end: Offset) -> Result<(), ReadError> {
         let (segments, high_watermark) = (self.segments(), self.high_watermark());
         let restored = producers::restore(&self.location, &segments, end, high_watermark, appender.now)?;
         appender.producers = restored.producers;
+        if let Some(Unread { segment, error: Some(error) }) = restored.unread {
+            self.report_damage(segment, &error.to_string());
+        }
         self.undecided.note_restored(&appender.producers, end);
         self.undecided.reset(appender.producers.first_undecided_offset(), &restored.uncommitted);
         Ok(())

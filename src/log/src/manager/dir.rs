@@ -1,6 +1,6 @@
 //! One data directory of a log manager.
 
-use super::{DirState, IsForeign, LogManagerConfig};
+use super::{DirState, IsForeign, KnownTopicId, LogManagerConfig};
 use crate::data_dir::{self, LastShutdown, LockError};
 use crate::disk_space;
 use crate::error::{OpenError, StorageError};
@@ -32,6 +32,7 @@ pub(super) struct DataDir {
     /// store it.
     pub registration: Option<BrokerEpoch>,
     pub is_foreign: IsForeign,
+    pub known_topic_id: KnownTopicId,
     /// Where the next search for deleted segments begins.
     pub checked_logs: AtomicUsize,
     opened: OnceLock<Opened>,
@@ -81,6 +82,7 @@ impl DataDir {
         let secret = u64::from_be_bytes([a, b, c, d, e, f, g, h]);
         let volume = Volume::new(Arc::clone(storage), path.to_owned(), secret);
         volume.first_batches.load();
+        volume.summaries.load();
         volume.set_damaged(data_dir::is_damaged(&**storage, path)?);
         let (id, opened) = (properties.directory_id, OnceLock::new());
         let is_foreign = Arc::clone(&config.is_foreign);
@@ -92,6 +94,7 @@ impl DataDir {
             clean_epoch,
             registration,
             is_foreign,
+            known_topic_id: Arc::clone(&config.known_topic_id),
             checked_logs,
             opened,
             _lock: lock,
@@ -169,7 +172,7 @@ impl DataDir {
         self.volume.write_log_starts()?;
         self.volume.write_high_watermarks()?;
         self.volume.write_recovery_points()?;
-        if let Err(err) = self.volume.write_first_batches() {
+        if let Err(err) = self.volume.write_segment_checkpoints() {
             // The next start only knows fewer segments.
             tracing::warn!(dir = %self.path().display(), error = %err, "cannot write a checkpoint");
         }

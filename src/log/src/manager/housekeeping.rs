@@ -132,7 +132,7 @@ impl LogManager {
                 // The files of removed segments may still be there. A crash must not bring their records
                 // back.
                 if checkpoint || has_removed { volume.write_log_starts() } else { Ok(()) },
-                if checkpoint { volume.write_first_batches() } else { Ok(()) },
+                if checkpoint { volume.write_segment_checkpoints() } else { Ok(()) },
                 if high_watermark { volume.write_high_watermarks() } else { Ok(()) },
             ];
             for err in written.into_iter().filter_map(Result::err) {

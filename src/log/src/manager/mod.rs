@@ -65,6 +65,9 @@ pub enum CommitMode {
 /// Returns whether a folder with this partition name and topic id does not belong to the cluster.
 pub type IsForeign = Arc<dyn Fn(&TopicPartition, Option<TopicId>) -> bool + Send + Sync>;
 
+/// Returns the id of the topic to which the folder of this partition must belong, if that is certain.
+pub type KnownTopicId = Arc<dyn Fn(&TopicPartition) -> Option<TopicId> + Send + Sync>;
+
 /// The configuration of a log manager.
 #[derive(Clone)]
 pub struct LogManagerConfig {
@@ -96,6 +99,8 @@ pub struct LogManagerConfig {
     /// Folders for which this returns true are neither opened nor changed. A user may have put them there. By
     /// default every folder with a partition's name belongs to the cluster.
     pub is_foreign: IsForeign,
+    /// Tells what a damaged `partition.metadata` must contain. By default nothing is known.
+    pub known_topic_id: KnownTopicId,
 }
 
 impl LogManagerConfig {
@@ -114,6 +119,7 @@ impl LogManagerConfig {
             high_watermark_checkpoint_ms: DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,
             new_id: Arc::new(random_id),
             is_foreign: Arc::new(|_, _| false),
+            known_topic_id: Arc::new(|_| None),
         }
     }
 }

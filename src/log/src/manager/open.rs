@@ -327,7 +327,7 @@ fn renew_checkpoints(storage: &dyn Storage, dir: &DataDir) -> Result<Vec<Deleted
         volume.note_deleted();
     }
     // Old offsets in these files do no harm. They are checked again before a new log gets the name.
-    let written = [high_watermarks, volume.write_cleaner_offsets(), volume.forget_first_batches()];
+    let written = [high_watermarks, volume.write_cleaner_offsets(), volume.forget_segments()];
     for err in written.into_iter().filter_map(Result::err) {
         tracing::warn!(dir = %dir.path().display(), error = %err, "cannot write a checkpoint yet");
     }
@@ -380,7 +380,10 @@ impl Opener<'_> {
             }
             return Ok(None);
         };
-        let topic_id = match partition_metadata::read(&***storage, &path) {
+        let read = partition_metadata::read(&***storage, &path);
+        let topic_id = match partition_metadata::repair(&***storage, &path, read, || {
+            (dir.known_topic_id)(&partition)
+        }) {
             Err(err) if err.is_corrupt() && holds_no_record(&***storage, &path)? => {
                 tracing::warn!(partition = %partition, error = %err, "a folder whose creation a crash cut short is removed");
                 storage.remove_dir_all(&path).map_err(|err| StorageError::io("remove", &path, err))?;

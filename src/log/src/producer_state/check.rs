@@ -1,7 +1,7 @@
 //! The rules for idempotent and transactional producers: whether a batch or a marker may be appended. Has no
 //! I/O.
 
-use super::{MAX_OPEN_TRANSACTIONS, ProducerBatch, ProducerEntry};
+use super::{BatchMetadata, MAX_OPEN_TRANSACTIONS, ProducerBatch, ProducerEntry};
 use std::cmp::Ordering;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::transaction::{EndMarker, Outcome};
@@ -28,7 +28,7 @@ pub enum SequenceCheck {
 pub enum MarkerCheck {
     /// Append the marker.
     Append,
-    /// The log already has the marker.
+    /// The log already has the marker, or does not need it.
     Repeated,
 }
 
@@ -227,7 +227,9 @@ pub(super) fn check(
         return Err(SequenceError::InvalidProducerEpoch { producer_id, current, found: epoch });
     }
     let same_epoch = epoch == entry.producer_epoch;
-    if same_epoch && let Some(found) = entry.find_batch(first, last) {
+    // Writes inside and outside a transaction may have the same sequences. One is no duplicate of the other.
+    let is_same_kind = |known: &&BatchMetadata| entry.is_in_transaction(known) == batch.transactional;
+    if same_epoch && let Some(found) = entry.find_batch(first, last).filter(is_same_kind) {
         return Ok(SequenceCheck::Duplicate {
             base_offset: found.base_offset(),
             last_offset: found.last_offset,
@@ -243,9 +245,11 @@ pub(super) fn check(
     // A new epoch starts at 0. So does an epoch of which only a transaction marker is known.
     let newest = if same_epoch { entry.last_sequence() } else { None };
     let expected = newest.map_or(Sequence(0), |last| last.advance(1));
-    if first == expected {
+    let begins_transaction = batch.transactional && entry.current_txn_first_offset.is_none();
+    if first == expected || (begins_transaction && first.get() == 0) {
         return Ok(SequenceCheck::Accept);
     }
+    let newest = newest.filter(|_| entry.batches.iter().all(|known| is_same_kind(&known)));
     match newest.zip(entry.batches.back().map(|batch| batch.last_offset)) {
         Some((newest, newest_offset)) if is_past(entry, newest, first, last) => {
             Err(SequenceError::DuplicateSequence { producer_id, first, last, newest_offset })
@@ -271,7 +275,11 @@ pub(super) fn check_marker(
         return Err(SequenceError::StaleCoordinator { producer_id, current, found });
     }
     let current = entry.producer_epoch;
+    // The marker of the open transaction was lost. This one ends a later transaction, whose batches were refused
+    // here, and says nothing about the open one.
+    let is_for_later = entry.current_txn_first_offset.is_some() && found.get() - 1 > current.get();
     match found.cmp(&current) {
+        Ordering::Greater if is_for_later && !planted(Bug::NextMarkerDecides) => Ok(MarkerCheck::Repeated),
         Ordering::Greater => Ok(MarkerCheck::Append),
         // The producer's next transaction may have begun since.
         Ordering::Equal => Ok(MarkerCheck::Repeated),
@@ -279,10 +287,11 @@ pub(super) fn check_marker(
     }
 }
 
-pub(super) fn abort_marker(
+pub(super) fn marker_for(
     entry: Option<&ProducerEntry>,
     producer_id: ProducerId,
     since: Offset,
+    outcome: Outcome,
 ) -> Result<EndMarker, SequenceError> {
     let entry = entry.filter(|entry| entry.current_txn_first_offset == Some(since));
     // Coordinators change the producer id before its epochs are used up.
@@ -291,7 +300,7 @@ pub(super) fn abort_marker(
     Ok(EndMarker {
         producer_id,
         producer_epoch: ProducerEpoch(epoch),
-        outcome: Outcome::Abort,
+        outcome,
         coordinator_epoch: entry.coordinator_epoch,
     })
 }

@@ -123,6 +123,11 @@ impl ProducerEntry {
         self.batches.iter().find(|batch| batch.first_sequence == first && batch.last_sequence == last)
     }
 
+    /// Whether a remembered batch belongs to the open transaction.
+    pub(super) fn is_in_transaction(&self, batch: &BatchMetadata) -> bool {
+        self.current_txn_first_offset.is_some_and(|first| first <= batch.last_offset)
+    }
+
     /// Sets the epoch. A change of the epoch removes the batches of the old one.
     pub(super) fn set_epoch(&mut self, epoch: ProducerEpoch) {
         if self.producer_epoch != epoch {
@@ -133,6 +138,10 @@ impl ProducerEntry {
 
     pub(super) fn add(&mut self, batch: &ProducerBatch, now: Timestamp) {
         self.set_epoch(batch.producer_epoch);
+        if batch.transactional && batch.first_sequence.get() == 0 && self.current_txn_first_offset.is_none() {
+            // A transaction starts its own sequences, also after writes outside of it.
+            self.batches.clear();
+        }
         if self.batches.len() == REMEMBERED_BATCHES {
             self.batches.pop_front();
         }

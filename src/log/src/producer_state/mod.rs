@@ -31,7 +31,7 @@ mod tests;
 pub use check::{MarkerCheck, SequenceCheck, SequenceError};
 pub use entry::{BatchMetadata, ProducerBatch, ProducerEntry, REMEMBERED_BATCHES};
 pub use snapshot::{
-    Snapshot, SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot, snapshot_file_name,
+    ChecksumAt, Snapshot, SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot, snapshot_file_name,
     snapshot_offset,
 };
 
@@ -79,6 +79,8 @@ pub struct ProducerStates {
     map_end: Offset,
     /// The offset up to which the newest snapshot on disk covers the log.
     snapshot_end: Offset,
+    /// Whether batches are missing from the state, because a segment was damaged when they were read.
+    is_incomplete: bool,
 }
 
 impl ProducerStates {
@@ -107,9 +109,25 @@ impl ProducerStates {
         self.producers.is_empty()
     }
 
+    /// Whether batches are missing from the state, because a segment was damaged when they were read. Such a
+    /// state has no snapshot, so that the batches are read again after the repair.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete
+    }
+
+    /// Sets [`ProducerStates::is_incomplete`].
+    pub fn set_incomplete(&mut self, is_incomplete: bool) {
+        self.is_incomplete = is_incomplete;
+    }
+
     /// The offset after the last applied batch.
     pub fn map_end_offset(&self) -> Offset {
         self.map_end
+    }
+
+    /// The producers with an open transaction, the oldest transaction first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = &ProducerEntry> {
+        self.open_transactions.values().filter_map(|id| self.producers.get(id))
     }
 
     /// The first offset of the oldest open transaction. The last stable offset is not above it.
@@ -135,10 +153,15 @@ impl ProducerStates {
         check::check_marker(self.producers.get(&marker.producer_id), marker)
     }
 
-    /// The marker that aborts a transaction without its coordinator. The producer must have the transaction
+    /// The marker that ends a transaction without its coordinator. The producer must have the transaction
     /// open since `first_offset`.
-    pub fn abort_marker(&self, id: ProducerId, first_offset: Offset) -> Result<EndMarker, SequenceError> {
-        check::abort_marker(self.producers.get(&id), id, first_offset)
+    pub fn marker_for(
+        &self,
+        id: ProducerId,
+        first_offset: Offset,
+        outcome: Outcome,
+    ) -> Result<EndMarker, SequenceError> {
+        check::marker_for(self.producers.get(&id), id, first_offset, outcome)
     }
 
     /// Adds a batch that is in the log. A leader calls this after [`ProducerStates::check`] and the write. A
@@ -255,7 +278,7 @@ impl ProducerStates {
     /// A snapshot of the present state. `None` if the log did not continue since the last snapshot. Create it
     /// under the log's lock, write it without the lock, and then call [`ProducerStates::snapshot_written`].
     pub fn snapshot(&self) -> Option<Snapshot> {
-        (self.map_end > self.snapshot_end).then(|| {
+        (self.map_end > self.snapshot_end && !self.is_incomplete).then(|| {
             let entries: Vec<_> = self.producers.values().map(ProducerEntry::to_snapshot).collect();
             Snapshot::new(self.map_end, entries)
         })
@@ -266,13 +289,16 @@ impl ProducerStates {
         self.snapshot_end = self.snapshot_end.max(offset);
     }
 
-    /// Creates and writes a snapshot in one call. For closing and recovery.
-    pub fn take_snapshot(&mut self, storage: &dyn Storage, dir: &Path) -> Result<(), StateFileError> {
-        if let Some(snapshot) = self.snapshot() {
-            snapshot.write(storage, dir)?;
-            self.snapshot_written(snapshot.offset());
-        }
-        Ok(())
+    /// Creates and writes a snapshot in one call. Returns its offset and its checksum.
+    pub fn take_snapshot(
+        &mut self,
+        storage: &dyn Storage,
+        dir: &Path,
+    ) -> Result<Option<(Offset, u32)>, StateFileError> {
+        let Some(snapshot) = self.snapshot() else { return Ok(None) };
+        snapshot.write(storage, dir)?;
+        self.snapshot_written(snapshot.offset());
+        Ok(Some((snapshot.offset(), snapshot.checksum())))
     }
 
     /// Loads the newest valid snapshot of the log `[log_start, log_end]`. Deletes snapshots above the log's
@@ -284,9 +310,10 @@ impl ProducerStates {
         log_start: Offset,
         log_end: Offset,
         now: Timestamp,
+        checksum_at: ChecksumAt<'_>,
     ) -> Result<ProducerStates, StateFileError> {
         snapshot::delete(storage, dir, |offset| offset > log_end || offset <= log_start)?;
-        Self::load_before(storage, dir, log_start, log_end, now)
+        Self::load_before(storage, dir, log_start, log_end, now, checksum_at)
     }
 
     /// Like [`ProducerStates::load`], for the state at an earlier offset of the log. Deletes only damaged
@@ -297,8 +324,9 @@ impl ProducerStates {
         log_start: Offset,
         offset: Offset,
         now: Timestamp,
+        checksum_at: ChecksumAt<'_>,
     ) -> Result<ProducerStates, StateFileError> {
-        let found = snapshot::load_newest(storage, dir, log_start, offset)?;
+        let found = snapshot::load_newest(storage, dir, log_start, offset, checksum_at)?;
         let Some((offset, entries)) = found else { return Ok(ProducerStates::new(log_start)) };
         let mut states = ProducerStates::new(offset);
         for entry in entries {

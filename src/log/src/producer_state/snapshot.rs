@@ -45,6 +45,9 @@ pub enum SnapshotError {
         /// The stored checksum.
         found: u32,
     },
+    /// The snapshot is intact, but is not the one that was written under this name.
+    #[error("the producer snapshot is a copy of another one")]
+    Replaced,
 }
 
 /// One producer in a snapshot, with the values as stored.
@@ -162,6 +165,11 @@ impl Snapshot {
         self.offset
     }
 
+    /// The checksum in the file.
+    pub fn checksum(&self) -> u32 {
+        crc32c::crc32c(&self.bytes[CHECKED_FROM..])
+    }
+
     /// The file's content.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -199,12 +207,16 @@ pub(super) fn delete(
     Ok(count)
 }
 
+/// Returns the checksum of the snapshot that was written at an offset, if it is known.
+pub type ChecksumAt<'a> = &'a dyn Fn(Offset) -> Option<u32>;
+
 /// The newest valid snapshot above `log_start` and not above `end`. Deletes damaged snapshots.
 pub(super) fn load_newest(
     storage: &dyn Storage,
     dir: &Path,
     log_start: Offset,
     end: Offset,
+    checksum_at: ChecksumAt<'_>,
 ) -> Result<Option<(Offset, Vec<SnapshotEntry>)>, StateFileError> {
     let mut found = offsets(storage, dir)?;
     found.retain(|offset| *offset > log_start && *offset <= end);
@@ -212,7 +224,16 @@ pub(super) fn load_newest(
     while let Some(offset) = found.pop() {
         let path = dir.join(snapshot_file_name(offset));
         let decoded = match state_file::read(storage, &path) {
-            Ok(Some(bytes)) => decode_snapshot(&bytes).map_err(|err| StateFileError::new(&path, err)),
+            Ok(Some(bytes)) => {
+                let is_other = |known| known != crc32c::crc32c(&bytes[CHECKED_FROM..]);
+                let decoded = decode_snapshot(&bytes).and_then(|entries| {
+                    match checksum_at(offset).is_some_and(is_other) {
+                        true => Err(SnapshotError::Replaced),
+                        false => Ok(entries),
+                    }
+                });
+                decoded.map_err(|err| StateFileError::new(&path, err))
+            }
             Ok(None) => continue,
             Err(err) => Err(err),
         };

@@ -245,7 +245,7 @@ fn a_producer_is_known_right_after_a_restart() {
     states.take_snapshot(&sim, dir).unwrap();
     assert_eq!(sim.op_count(), ops, "nothing new, nothing written");
     sim.power_cut_strict();
-    let mut states = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW).unwrap();
+    let mut states = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW, &|_| None).unwrap();
     assert_eq!(states.map_end_offset(), Offset(8));
     assert!(matches!(states.check(&batch(7, 0, 7, 1, 8)), Ok(SequenceCheck::Duplicate { .. })));
     assert_eq!(states.check(&batch(7, 0, 8, 1, 8)), Ok(SequenceCheck::Accept));
@@ -262,7 +262,7 @@ fn a_snapshot_ahead_of_the_log_is_not_used() {
     seven(3).take_snapshot(&sim, dir).unwrap();
     seven(8).take_snapshot(&sim, dir).unwrap();
     // The crash shortened the log to 5.
-    let states = ProducerStates::load(&sim, dir, Offset(0), Offset(5), NOW).unwrap();
+    let states = ProducerStates::load(&sim, dir, Offset(0), Offset(5), NOW, &|_| None).unwrap();
     assert_eq!(states.map_end_offset(), Offset(3));
     assert_eq!(states.get(ProducerId(7)).unwrap().last_sequence(), Some(Sequence(2)));
     sim.power_cut_strict();
@@ -275,7 +275,7 @@ fn a_damaged_snapshot_gives_way_to_an_older_one() {
     seven(3).take_snapshot(&sim, dir).unwrap();
     seven(8).take_snapshot(&sim, dir).unwrap();
     sim.flip_bit(&dir.join(snapshot_file_name(Offset(8))), 20, 3).unwrap();
-    let states = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW).unwrap();
+    let states = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW, &|_| None).unwrap();
     assert_eq!(states.map_end_offset(), Offset(3));
     assert!(!sim.exists(&dir.join(snapshot_file_name(Offset(8)))).unwrap());
 }
@@ -285,7 +285,7 @@ fn a_failing_disk_is_no_damaged_snapshot() {
     let (sim, dir) = folder();
     seven(3).take_snapshot(&sim, dir).unwrap();
     sim.fail_nth(&[OpKind::Read], 1, FaultError::Io);
-    let err = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW).unwrap_err();
+    let err = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW, &|_| None).unwrap_err();
     assert!(matches!(err.kind, StateFileErrorKind::Io(_)));
     assert!(sim.exists(&dir.join(snapshot_file_name(Offset(3)))).unwrap(), "it must not be removed");
 }
@@ -314,7 +314,9 @@ fn a_power_cut_while_a_snapshot_is_written_leaves_a_good_state() {
             sim.cut_after_ops(cut);
             let done = seven(8).take_snapshot(&sim, dir).is_ok();
             sim.restart();
-            let end = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW).unwrap().map_end_offset();
+            let end = ProducerStates::load(&sim, dir, Offset(0), Offset(8), NOW, &|_| None)
+                .unwrap()
+                .map_end_offset();
             assert!(end == Offset(8) || (!done && end == Offset(3)));
         }
     }
@@ -411,7 +413,7 @@ proptest! {
                 0 => states.take_snapshot(&sim, dir).unwrap(),
                 1 => {
                     let before = states.clone();
-                    states = ProducerStates::load(&sim, dir, Offset(0), Offset(end), NOW).unwrap();
+                    states = ProducerStates::load(&sim, dir, Offset(0), Offset(end), NOW, &|_| None).unwrap();
                     let from = states.map_end_offset();
                     states.restore_older(&log.iter().filter(|b| b.base_offset < from).copied().collect::<Vec<_>>());
                     for batch in log.iter().filter(|b| b.base_offset >= from) {
@@ -466,7 +468,7 @@ proptest! {
         };
         let file = sim.open(&dir.join(snapshot_file_name(Offset(5))), OpenMode::Create).unwrap();
         file.write_all_at(&mut [std::io::IoSlice::new(&encode_snapshot(&[entry]))], 0).unwrap();
-        let mut states = ProducerStates::load(&sim, dir, Offset(0), Offset(10), NOW).unwrap();
+        let mut states = ProducerStates::load(&sim, dir, Offset(0), Offset(10), NOW, &|_| None).unwrap();
         let batch = batch(id, epoch, first.max(0), records, base);
         let _ = states.check(&batch);
         states.restore_older(&[batch]);

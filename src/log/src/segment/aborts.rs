@@ -2,25 +2,54 @@
 //!
 //! Readers of committed records skip the transactions in this index, so it must be complete. The entries of
 //! the active segment are in memory until they are written. After a crash, the index is built again from the
-//! log.
+//! log. The file has no checksum and may be missing, so it is used only if it has the checksum that the segment
+//! knows: see [`SegmentSummary`](crate::summary::SegmentSummary).
 
 use super::{Segment, locked};
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::{self, AbortedTransaction};
-use crate::index::{IndexFile, path_of};
+use crate::index::{IndexFile, checksum_with, path_of};
 use crate::storage::Storage;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 use thalweg_core::Offset;
+use thalweg_core::planted::{Bug, planted};
 
 pub(super) type AbortIndex = IndexFile<AbortedTransaction>;
 
 impl Segment {
-    /// Whether the segment may have a marker of an aborted transaction.
+    /// Whether the segment has an index of aborted transactions, or must have one.
     pub fn has_aborts(&self) -> bool {
         self.has_aborts.load(Ordering::Acquire)
+    }
+
+    /// Whether the index can be checked without reading the batches.
+    pub fn are_aborts_known(&self) -> bool {
+        locked(&self.known).aborts.is_some() || planted(Bug::TrustsAbortIndex)
+    }
+
+    /// Whether the segment may have a marker of an aborted transaction.
+    pub fn may_have_aborts(&self) -> bool {
+        self.has_aborts() || !self.are_aborts_known()
+    }
+
+    /// Notes that a segment without an index has no abort marker.
+    pub fn note_no_aborts(&self) {
+        locked(&self.known).aborts = Some(0);
+    }
+
+    /// Takes what is known about the index from the segment that had the same files.
+    pub fn inherit_aborts(&self, from: &Segment) {
+        self.has_aborts.store(from.has_aborts(), Ordering::Release);
+        let checksum = locked(&from.known).aborts;
+        locked(&self.known).aborts = checksum;
+    }
+
+    /// Notes that the index may lack entries.
+    pub fn doubt_aborts(&self) {
+        locked(&self.known).aborts = None;
     }
 
     /// Notes that the segment has an index file. It is read when it is needed.
@@ -37,12 +66,14 @@ impl Segment {
         // An index that was just built from the log may have the entry.
         if index.last().is_none_or(|last| last.last_offset < aborted.last_offset) {
             index.push(aborted);
+            let mut known = locked(&self.known);
+            known.aborts = known.aborts.map(|checksum| checksum_with(checksum, &[aborted]));
         }
         self.has_aborts.store(true, Ordering::Release);
     }
 
     /// Adds the entries of a lost segment in the range of this one, if that segment's index still exists.
-    /// Readers then know which records of earlier segments do not count.
+    /// They tell which records of earlier segments do not count if the segment is given up.
     pub fn adopt_aborts(&self, lost: Offset) {
         let storage = &*self.location.storage;
         let path = path_of(&self.location.dir, lost.get(), aborted::EXTENSION);
@@ -83,9 +114,22 @@ impl Segment {
     /// Passes the aborted transactions to `each` that have a marker here and may have records in `[from,
     /// to)`. Returns whether markers in later segments may belong to such transactions.
     ///
-    /// An error means that the index is lost, and that `each` was not called. See
+    /// An error means that the index is lost or not checked yet, and that `each` was not called. See
     /// [`Segment::rebuild_aborts`].
     pub fn aborted_between(
+        &self,
+        from: Offset,
+        to: Offset,
+        each: impl FnMut(AbortedTransaction),
+    ) -> io::Result<bool> {
+        if !self.are_aborts_known() {
+            return Err(io::Error::other("the index was not compared with the batches yet"));
+        }
+        self.listed_between(from, to, each)
+    }
+
+    /// Like [`Segment::aborted_between`], also for an index that may be incomplete.
+    pub fn listed_between(
         &self,
         from: Offset,
         to: Offset,
@@ -126,19 +170,23 @@ impl Segment {
         let mut guard = self.abort_index()?;
         let index = guard.as_mut().ok_or(ErrorKind::InvalidData)?;
         let keep = index.partition_point(storage, |aborted| aborted.last_offset < end)?;
-        index.truncate(storage, keep)
+        index.truncate(storage, keep)?;
+        let mut known = locked(&self.known);
+        known.aborts = known.aborts.and(index.checksum());
+        Ok(())
     }
 
-    /// Replaces the index by the result of `build`, which reads the log. Stores it if the disk allows.
+    /// Replaces the index by the result of `build`, which reads the log and tells whether it could read
+    /// all that is needed. Stores the index if the disk allows.
     /// Returns the marker of the first entry if the index could not be made stable.
     pub fn rebuild_aborts(
         &self,
-        build: impl FnOnce() -> Result<Vec<AbortedTransaction>, ReadError>,
+        build: impl FnOnce() -> Result<(Vec<AbortedTransaction>, bool), ReadError>,
     ) -> Result<Option<Offset>, ReadError> {
         // Hold the lock while the log is read. An entry for a marker that is appended meanwhile is added
         // later.
         let mut guard = locked(&self.aborts);
-        let entries = build()?;
+        let (entries, is_complete) = build()?;
         let first = entries.first().map(|aborted| aborted.last_offset);
         let mut index = AbortIndex::empty(self.abort_index_path());
         entries.into_iter().for_each(|aborted| index.push(aborted));
@@ -154,9 +202,10 @@ impl Segment {
                 removed => removed.and_then(|()| storage.sync_dir(&self.location.dir)),
             }
         };
-        *guard = Some(index);
         // If an old file could not be removed, it is emptied later.
         self.has_aborts.store(first.is_some() || stored.is_err(), Ordering::Release);
+        locked(&self.known).aborts = index.checksum().filter(|_| is_complete);
+        *guard = Some(index);
         if let Err(err) = stored {
             tracing::warn!(
                 partition = %self.location.partition, segment = %self.base, error = %err,
@@ -168,12 +217,14 @@ impl Segment {
     }
 
     /// Maps the index, so that lookups work after the file is renamed or deleted.
-    pub(super) fn pin_aborts(&self) -> io::Result<()> {
-        if !self.has_aborts() {
-            return Ok(());
+    /// An index that is lost is built again by the reader that needs it.
+    pub(super) fn pin_aborts(&self) {
+        let pin = |index: &mut AbortIndex| index.pin(&*self.location.storage);
+        if self.has_aborts()
+            && self.abort_index().and_then(|mut guard| guard.as_mut().map_or(Ok(()), pin)).is_err()
+        {
+            self.doubt_aborts();
         }
-        let mut guard = self.abort_index()?;
-        guard.as_mut().ok_or(ErrorKind::InvalidData)?.pin(&*self.location.storage)
     }
 
     /// The index, loaded from its file if necessary.
@@ -181,15 +232,20 @@ impl Segment {
         let mut guard = locked(&self.aborts);
         if guard.is_none() {
             let path = self.abort_index_path();
-            *guard = Some(if self.has_aborts() { self.read_aborts(path)? } else { AbortIndex::empty(path) });
+            let index = if self.has_aborts() { self.read_aborts(path)? } else { AbortIndex::empty(path) };
+            if locked(&self.known).aborts.is_some_and(|expected| index.checksum() != Some(expected)) {
+                return Err(io::Error::new(ErrorKind::InvalidData, "the file is not as it was written"));
+            }
+            *guard = Some(index);
         }
         Ok(guard)
     }
 
-    /// Opens the file and checks its entries, because the file has no checksum.
+    /// Opens the file and checks that its entries can be right.
     fn read_aborts(&self, path: PathBuf) -> io::Result<AbortIndex> {
         let storage = &*self.location.storage;
-        let mut index = AbortIndex::open(storage, path)?.ok_or(ErrorKind::InvalidData)?;
+        let mut index = AbortIndex::open(storage, path)?
+            .ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "the file is missing or cut"))?;
         let end = self.base.advance(i64::from(i32::MAX) + 1);
         let mut before = None;
         for i in 0..index.len() {

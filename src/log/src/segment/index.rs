@@ -175,12 +175,20 @@ impl SegmentIndex {
         Ok(Some((base.advance(i64::from(entry.relative)), u64::from(entry.position))))
     }
 
-    /// An offset below which every record is older than `at`.
-    pub fn lookup_time(&mut self, storage: &dyn Storage, base: Offset, at: Timestamp) -> io::Result<Offset> {
+    /// The last entry at or before the time `at`. Every record of an earlier batch is older than `at`.
+    pub fn lookup_time(
+        &mut self,
+        storage: &dyn Storage,
+        base: Offset,
+        at: Timestamp,
+    ) -> io::Result<Option<MaxTimestamp>> {
         let after = self.times.partition_point(storage, |entry| entry.timestamp <= at.as_millis())?;
-        let Some(i) = after.checked_sub(1) else { return Ok(base) };
+        let Some(i) = after.checked_sub(1) else { return Ok(None) };
         let entry = self.times.get(storage, i)?;
-        Ok(base.advance(i64::from(entry.relative)))
+        let last_offset = base.advance(i64::from(entry.relative));
+        // A segment without timestamps has one entry without a time.
+        Ok((entry.timestamp >= 0)
+            .then_some(MaxTimestamp { timestamp: Timestamp(entry.timestamp), last_offset }))
     }
 
     /// The position in the entry that is `back` entries before the end.

@@ -51,12 +51,15 @@ impl Segment {
             let mut guard = self.index()?;
             loaded(&mut guard).lookup_time(storage, self.base, at)
         };
+        let is_in_log = |entry: MaxTimestamp| {
+            let batch = self.locate(entry.last_offset)?.map(|batch| batch.header);
+            let found = batch.map(|header| (header.last_offset(), header.max_timestamp));
+            Ok::<_, ReadError>(found == Some((entry.last_offset, entry.timestamp)))
+        };
         match found {
-            Ok(offset) => Ok(offset),
-            Err(_) => {
-                self.rebuild_index()?;
-                Ok(self.base)
-            }
+            Ok(None) => Ok(self.base),
+            Ok(Some(entry)) if is_in_log(entry)? => Ok(entry.last_offset),
+            _ => self.rebuild_index().map(|()| self.base),
         }
     }
 
@@ -127,12 +130,16 @@ impl Segment {
         let mut guard = locked(&self.index);
         if guard.is_none() && self.size() == 0 {
             *guard = Some(self.new_index());
+            locked(&self.known).is_time_checked = true;
         }
         if guard.is_none() {
             let found =
                 SegmentIndex::open(&*self.location.storage, &self.location.dir, self.base, self.size());
             let found = found.map_err(|err| StorageError::io("read the index of", &self.path(), err))?;
-            *guard = match found.filter(|index| self.fits(index)) {
+            let expected = locked(&self.known).expected_max.take();
+            let max = |index: &SegmentIndex| index.max().map_or(Timestamp::NONE, |max| max.timestamp);
+            let is_expected = |index: &SegmentIndex| expected.is_none_or(|expected| expected == max(index));
+            *guard = match found.filter(|index| is_expected(index) && self.fits(index)) {
                 Some(index) => Some(index),
                 None => Some(self.build_index()?),
             };
@@ -182,6 +189,7 @@ impl Segment {
         if self.size() > 0 {
             tracing::info!(partition = %self.location.partition, segment = %self.base, "rebuilt the index");
         }
+        locked(&self.known).is_time_checked = true;
         index.finish(self.base);
         // Files with these names belong to another segment now.
         if self.is_retired() {

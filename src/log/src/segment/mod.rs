@@ -12,6 +12,7 @@ mod intact;
 mod last_write;
 mod lookup;
 mod scan;
+mod summary;
 mod write;
 
 pub(crate) use cleaned::{CleanedSegment, SwapFailure, finish_swaps};
@@ -31,6 +32,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use summary::Known;
 use thalweg_core::{Offset, Timestamp, TopicPartition};
 
 /// The extension of the file with the batches.
@@ -72,6 +74,8 @@ pub(crate) struct Segment {
     aborts: Mutex<Option<AbortIndex>>,
     /// Whether the index of aborted transactions may have entries.
     has_aborts: AtomicBool,
+    /// What is known about the derived files.
+    known: Mutex<Known>,
     /// The largest timestamp of the first batch, once it is known.
     first_timestamp: Mutex<Option<Timestamp>>,
     /// The first batch that the file must have, once it is known.
@@ -100,7 +104,9 @@ impl Segment {
         let path = index_file::path_of(&location.dir, base.get(), LOG_EXTENSION);
         let file = location.storage.open(&path, OpenMode::Truncate)?;
         let index = SegmentIndex::empty(&location.dir, base);
-        Ok(Segment::assemble(location, base, config, 0, file, Some(index), LastWrite::never()))
+        let new = Segment::assemble(location, base, config, 0, file, Some(index), LastWrite::never());
+        *locked(&new.known) = Known::written(Some(0));
+        Ok(new)
     }
 
     /// Opens the segment in an existing file.
@@ -133,6 +139,7 @@ impl Segment {
             index: Mutex::new(index),
             aborts: Mutex::default(),
             has_aborts: AtomicBool::new(false),
+            known: Mutex::default(),
             first_timestamp: Mutex::new(None),
             first_batch: Mutex::new(None),
             foreign: AtomicBool::new(false),
@@ -159,11 +166,11 @@ impl Segment {
     pub fn retire(&self) -> Result<(), ReadError> {
         // Set this first, so that [`Segment::release_if_unused`] no longer closes anything.
         self.retired.store(true, Ordering::Release);
+        self.pin_aborts();
         let opened = (|| {
             let mut guard = self.index()?;
             let pinned = loaded(&mut guard).pin(&*self.location.storage);
             drop(guard);
-            let pinned = pinned.and_then(|()| self.pin_aborts());
             pinned.map_err(|err| StorageError::io("map the index of", &self.path(), err))?;
             self.open_file().map(drop)?;
             Ok(())

@@ -88,6 +88,7 @@ impl Segment {
         let mut index = locked(&self.index);
         if index.is_none() && self.size() > 0 && self.is_tiny() {
             *index = Some(self.scan_index()?);
+            locked(&self.known).is_time_checked = true;
         }
         drop(index);
         self.index().map(drop)
@@ -230,6 +231,7 @@ impl Segment {
         // Recovery writes the undamaged batches again, which changes the modification time.
         self.file_time_changed();
         *locked(&self.index) = Some(index);
+        locked(&self.known).is_time_checked = true;
     }
 
     /// Deletes the files. The file with the batches is first, so that remaining index files are recognised as

@@ -503,7 +503,7 @@ fn an_open_transaction_can_be_aborted_without_its_coordinator() {
     let server = Server::new(small());
     server.plain();
     let first = server.write(1, 6, 0, 1).unwrap().base_offset;
-    let abort = |first| server.log.abort_transaction(ProducerId(1), first, EPOCH, NOW);
+    let abort = |first| server.log.end_transaction(ProducerId(1), first, Outcome::Abort, EPOCH, NOW);
     assert_eq!(code(abort(Offset(0))), ErrorCode::InvalidTransactionState);
     abort(first).unwrap();
     assert_eq!(code(abort(first)), ErrorCode::InvalidTransactionState);

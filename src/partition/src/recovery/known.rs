@@ -7,7 +7,7 @@ use thalweg_core::metadata::codec::decode_image;
 use thalweg_core::metadata::{Continuity, MetadataImage};
 use thalweg_core::{BrokerId, LeaderEpoch, TopicPartition};
 use thalweg_log::storage::Storage;
-use thalweg_log::{IsForeign, Log, read_saved_metadata};
+use thalweg_log::{IsForeign, KnownTopicId, Log, read_saved_metadata};
 use thalweg_proto::internal::v1 as internal;
 
 /// The metadata that this broker had before it started. Empty if none was saved.
@@ -59,6 +59,16 @@ impl PreviousMetadata {
                 let known = || known.0.as_ref().and_then(|known| known.topic_by_id(id));
                 now.topic_by_id(id).or_else(known).is_some_and(|topic| topic.name != partition.topic)
             }
+        })
+    }
+
+    /// Knows the topic of a partition's folder if this metadata and `now` agree on it.
+    pub fn known_topic_id(&self, now: &Arc<MetadataImage>, me: BrokerId) -> KnownTopicId {
+        let (known, now) = (self.clone(), Arc::clone(now));
+        Arc::new(move |partition| {
+            let known = known.0.as_ref().filter(|known| is_placed_here(known, partition, me))?;
+            let id = known.topic(partition.topic.as_str())?.id;
+            now.topic(partition.topic.as_str()).is_some_and(|topic| topic.id == id).then_some(id)
         })
     }
 

@@ -19,7 +19,11 @@ pub fn open_logs(
     now: Timestamp,
 ) -> Result<(Arc<LogManager>, PreviousMetadata), OpenError> {
     let known = load_saved_metadata(&*storage, &config.dirs);
-    let config = LogManagerConfig { is_foreign: known.is_foreign(image, config.node_id), ..config };
+    let config = LogManagerConfig {
+        is_foreign: known.is_foreign(image, config.node_id),
+        known_topic_id: known.known_topic_id(image, config.node_id),
+        ..config
+    };
     let logs = LogManager::open(storage, config, now, &|partition| {
         image
             .topic(partition.topic.as_str())

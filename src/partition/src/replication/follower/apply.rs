@@ -88,7 +88,7 @@ pub fn repair(log: &Log, epoch: LeaderEpoch, repair: Repair) -> Result<bool, Rea
         Repair::StartOver(at) => {
             tracing::warn!(
                 partition = %log.topic_partition(), end = %before.log_end, leaders_start = %at,
-                "the leader has deleted the next records of this log; starting again at the leader's log start"
+                "the leader has deleted records that this log needs; starting again at the leader's log start"
             );
             log.truncate_fully_and_start_at(at, epoch)?;
         }
@@ -107,6 +107,7 @@ pub fn of_append(error: &AppendError) -> Failure {
         AppendError::Producer(_)
         | AppendError::LargerThanSegment { .. }
         | AppendError::NotContinuous { .. }
+        | AppendError::MissedDeletes
         | AppendError::Batch(_)
         | AppendError::EpochOutOfOrder { .. }
         | AppendError::OffsetsExhausted => Failure::Later,

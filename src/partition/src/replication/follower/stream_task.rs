@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
-use thalweg_log::ReadError;
+use thalweg_log::{AppendError, ReadError};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::partition_end::Reason;
 use thalweg_proto::internal::v1::{PartitionEnd, ReplicateHello, ReplicateRequest};
@@ -325,7 +325,7 @@ impl StreamTask {
 
     fn next_request(&mut self, now: Instant) -> ReplicateRequest {
         let followed = &self.followed;
-        self.stream.next_request(now, |key| {
+        let request = self.stream.next_request(now, |key| {
             let partition = &followed[&key].partition;
             Followed {
                 topic_id: partition.topic_id(),
@@ -334,7 +334,11 @@ impl StreamTask {
                 high_watermark: partition.log().high_watermark(),
                 paused: partition.paused(),
             }
-        })
+        });
+        for (key, _) in request.follow.iter().filter_map(|follow| self.stream.partition_of(follow.slot)) {
+            followed[&key].partition.log().begin_copying(self.shared.seams.clock.steady());
+        }
+        request
     }
 
     fn take_commands(&mut self) {
@@ -406,6 +410,12 @@ impl StreamTask {
                         continue;
                     }
                 }
+                Err(error @ AppendError::MissedDeletes) => {
+                    tracing::warn!(partition = %partition.topic_partition(), %error, "copying the whole log again");
+                    let end = End::OutOfRange(Offset(received.news.log_start_offset));
+                    self.end_slot(key, epoch, received.news.slot, end, now);
+                    continue;
+                }
                 Err(error) => {
                     let failure = apply::of_append(&error);
                     tracing::warn!(
@@ -444,6 +454,11 @@ impl StreamTask {
             }
             None => End::Refused,
         };
+        self.end_slot(key, epoch, slot, end, now);
+    }
+
+    /// Ends a slot, and begins the repair that this needs.
+    fn end_slot(&mut self, key: u32, epoch: LeaderEpoch, slot: u32, end: End, now: Instant) {
         if let Some(repair) = self.stream.ended(slot, end, now) {
             self.to_repair.push_back((key, epoch, repair));
             self.begin_repairs();
