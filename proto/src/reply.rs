@@ -15,6 +15,8 @@ impl Reply {
                 | Reply::DescribeGroup(_)
                 | Reply::ListTransactions(_)
                 | Reply::DescribeTransaction(_)
+                | Reply::FindOutcomes(_)
+                | Reply::ListOffsetTransactions(_)
         )
     }
 
@@ -33,6 +35,8 @@ impl Reply {
             Reply::DeleteOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::CommitTransactionOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::EndOffsetTransactions(answer) => size_of_val(answer.results.as_slice()),
+            Reply::FindOutcomes(answer) => size_of_val(answer.found.as_slice()),
+            Reply::ListOffsetTransactions(answer) => size_of_val(answer.markers.as_slice()),
             Reply::ListTransactions(answer) => size_of_val(answer.transactions.as_slice()),
             Reply::DescribeTransaction(answer) => {
                 let partitions = answer.transactions.iter().flat_map(|one| &one.partitions);

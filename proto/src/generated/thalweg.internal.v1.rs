@@ -2274,7 +2274,7 @@ pub struct JoinTransaction {
     /// The producer epoch.
     #[prost(int32, tag = "3")]
     pub producer_epoch: i32,
-    /// The partitions to add. Their topic ids are not used.
+    /// The partitions to add. A topic id tells the topic from an earlier or later one with the same name.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<super::super::v1::TopicPartitions>,
     /// The version of the metadata in which the sender found the partitions. The coordinator regards a topic as
@@ -2362,6 +2362,70 @@ pub struct EndOffsetTransactionsReply {
     /// One entry for each marker, in the order of the request.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<MarkerResult>,
+}
+/// A transaction that is open in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenTransaction {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The producer id.
+    #[prost(int64, tag = "3")]
+    pub producer_id: i64,
+    /// The producer epoch.
+    #[prost(int32, tag = "4")]
+    pub producer_epoch: i32,
+}
+/// Asks one shard of __transaction_state about transactions that have been open for a while. Answered when all
+/// that the answer says is durable.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindOutcomes {
+    /// The partition of __transaction_state.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The transactions. At most 1,000. A partition does not know their transactional ids.
+    #[prost(message, repeated, tag = "2")]
+    pub transactions: ::prost::alloc::vec::Vec<OpenTransaction>,
+}
+/// What the shard knows.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindOutcomesReply {
+    /// One entry for each transaction that the shard knows.
+    #[prost(message, repeated, tag = "1")]
+    pub found: ::prost::alloc::vec::Vec<FoundOutcome>,
+}
+/// What a shard knows of one transaction.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundOutcome {
+    /// The place of the transaction in the call.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// Its transactional id.
+    #[prost(string, tag = "2")]
+    pub transactional_id: ::prost::alloc::string::String,
+    /// How it has ended. Unspecified: it is open.
+    #[prost(enumeration = "super::super::v1::TransactionOutcome", tag = "3")]
+    pub outcome: i32,
+    /// The transaction is open, but the partition is not part of it and would get no marker.
+    #[prost(bool, tag = "4")]
+    pub must_join: bool,
+}
+/// Asks one shard of __consumer_offsets for the transactions that have offsets there.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOffsetTransactions {
+    /// The partition of __consumer_offsets.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+}
+/// The transactions of a shard.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOffsetTransactionsReply {
+    /// For each transaction the marker that would abort it, without topics. At most 10,000.
+    #[prost(message, repeated, tag = "1")]
+    pub markers: ::prost::alloc::vec::Vec<TransactionMarker>,
 }
 /// Generated client implementations.
 pub mod transaction_marker_service_client {
@@ -2710,7 +2774,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -2767,6 +2831,12 @@ pub mod group_call {
         /// Ends transactions in one shard of __consumer_offsets.
         #[prost(message, tag = "27")]
         EndOffsetTransactions(super::EndOffsetTransactions),
+        /// Asks for the outcomes of transactions that have been open for a while.
+        #[prost(message, tag = "28")]
+        FindOutcomes(super::FindOutcomes),
+        /// Lists the transactions that have offsets in one shard of __consumer_offsets.
+        #[prost(message, tag = "29")]
+        ListOffsetTransactions(super::ListOffsetTransactions),
     }
 }
 /// Cancels a call.
@@ -2802,7 +2872,7 @@ pub struct GroupReply {
     /// The answer.
     #[prost(
         oneof = "group_reply::Reply",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
     )]
     pub reply: ::core::option::Option<group_reply::Reply>,
 }
@@ -2856,6 +2926,12 @@ pub mod group_reply {
         /// The answer to end_offset_transactions.
         #[prost(message, tag = "27")]
         EndOffsetTransactions(super::EndOffsetTransactionsReply),
+        /// The answer to find_outcomes.
+        #[prost(message, tag = "28")]
+        FindOutcomes(super::FindOutcomesReply),
+        /// The answer to list_offset_transactions.
+        #[prost(message, tag = "29")]
+        ListOffsetTransactions(super::ListOffsetTransactionsReply),
     }
 }
 /// Generated client implementations.

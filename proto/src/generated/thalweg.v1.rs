@@ -5192,6 +5192,9 @@ pub struct DeleteRecordsRequest {
     /// Which broker may serve the call. Default: any.
     #[prost(enumeration = "Routing", tag = "2")]
     pub routing: i32,
+    /// Also deletes records of an open transaction, which may then be committed without them.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
 }
 /// The records to delete in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5896,6 +5899,7 @@ pub mod admin_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Deletes the records below an offset. They can no longer be read, and their disk space is freed later.
+        /// Errors: INVALID_TRANSACTION_STATE if an open transaction has some of the records, unless force is set.
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
@@ -6344,6 +6348,7 @@ pub mod admin_service_server {
             tonic::Status,
         >;
         /// Deletes the records below an offset. They can no longer be read, and their disk space is freed later.
+        /// Errors: INVALID_TRANSACTION_STATE if an open transaction has some of the records, unless force is set.
         async fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
@@ -7832,6 +7837,8 @@ pub enum ProblemKind {
     Unreachable = 5,
     /// A partition waits for something before it can be served.
     WaitingPartition = 6,
+    /// A transaction is open in partitions or groups, and no coordinator knows its outcome.
+    UnknownOutcome = 7,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -7847,6 +7854,7 @@ impl ProblemKind {
             Self::WrongClock => "PROBLEM_KIND_WRONG_CLOCK",
             Self::Unreachable => "PROBLEM_KIND_UNREACHABLE",
             Self::WaitingPartition => "PROBLEM_KIND_WAITING_PARTITION",
+            Self::UnknownOutcome => "PROBLEM_KIND_UNKNOWN_OUTCOME",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -7859,6 +7867,7 @@ impl ProblemKind {
             "PROBLEM_KIND_WRONG_CLOCK" => Some(Self::WrongClock),
             "PROBLEM_KIND_UNREACHABLE" => Some(Self::Unreachable),
             "PROBLEM_KIND_WAITING_PARTITION" => Some(Self::WaitingPartition),
+            "PROBLEM_KIND_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
             _ => None,
         }
     }
@@ -10780,6 +10789,27 @@ pub struct PartitionTransaction {
 /// The transaction is aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortTransactionResponse {}
+/// A transaction without a known outcome, and the outcome that it gets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveTransactionRequest {
+    /// The producer id of the transaction.
+    #[prost(int64, tag = "1")]
+    pub producer_id: i64,
+    /// The producer epoch of the transaction.
+    #[prost(int32, tag = "2")]
+    pub producer_epoch: i32,
+    /// Whether to commit or to abort.
+    #[prost(enumeration = "TransactionOutcome", tag = "3")]
+    pub outcome: i32,
+}
+/// The transaction has ended.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveTransactionResponse {
+    /// The partitions that had it open. A partition of __consumer_offsets stands for groups with offsets in the
+    /// transaction. Empty if it had ended everywhere.
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
 /// The partitions whose producers to describe.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeProducersRequest {
@@ -11063,9 +11093,11 @@ pub mod transaction_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Commits or aborts the transaction. The result is durable when the call returns. Readers see it shortly
-        /// afterwards.
-        /// Errors: INVALID_TRANSACTION_STATE (nothing to commit, or the transaction has the other outcome),
-        /// TRANSACTION_TIMED_OUT, PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
+        /// afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
+        /// also after a later InitProducer; go on with the producer id and epoch of that InitProducer then.
+        /// Errors: INVALID_TRANSACTION_STATE (the transaction has the other outcome), TRANSACTION_ABORTED (by an
+        /// operator, or because one of its topics was deleted and created again), TRANSACTION_TIMED_OUT,
+        /// PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
@@ -11177,6 +11209,39 @@ pub mod transaction_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Commits or aborts a transaction whose outcome no coordinator knows, in all partitions and groups that have
+        /// it open. The brokers report such a transaction as a problem. Partitions without a leader are left out, and
+        /// report it again later.
+        /// Errors: INVALID_TRANSACTION_STATE if a coordinator has the transaction open, or knows the other outcome.
+        pub async fn resolve_transaction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.TransactionService/ResolveTransaction",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.v1.TransactionService",
+                        "ResolveTransaction",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the producers that a partition remembers, with the transactions that are open in the partition.
         pub async fn describe_producers(
             &mut self,
@@ -11230,9 +11295,11 @@ pub mod transaction_service_server {
             tonic::Status,
         >;
         /// Commits or aborts the transaction. The result is durable when the call returns. Readers see it shortly
-        /// afterwards.
-        /// Errors: INVALID_TRANSACTION_STATE (nothing to commit, or the transaction has the other outcome),
-        /// TRANSACTION_TIMED_OUT, PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
+        /// afterwards. A transaction without records and offsets can be committed too. A repeated commit succeeds
+        /// also after a later InitProducer; go on with the producer id and epoch of that InitProducer then.
+        /// Errors: INVALID_TRANSACTION_STATE (the transaction has the other outcome), TRANSACTION_ABORTED (by an
+        /// operator, or because one of its topics was deleted and created again), TRANSACTION_TIMED_OUT,
+        /// PRODUCER_FENCED, UNKNOWN_TRANSACTIONAL_ID.
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
@@ -11263,6 +11330,17 @@ pub mod transaction_service_server {
             request: tonic::Request<super::AbortTransactionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AbortTransactionResponse>,
+            tonic::Status,
+        >;
+        /// Commits or aborts a transaction whose outcome no coordinator knows, in all partitions and groups that have
+        /// it open. The brokers report such a transaction as a problem. Partitions without a leader are left out, and
+        /// report it again later.
+        /// Errors: INVALID_TRANSACTION_STATE if a coordinator has the transaction open, or knows the other outcome.
+        async fn resolve_transaction(
+            &self,
+            request: tonic::Request<super::ResolveTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveTransactionResponse>,
             tonic::Status,
         >;
         /// Lists the producers that a partition remembers, with the transactions that are open in the partition.
@@ -11588,6 +11666,55 @@ pub mod transaction_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AbortTransactionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.TransactionService/ResolveTransaction" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResolveTransactionSvc<T: TransactionService>(pub Arc<T>);
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::ResolveTransactionRequest>
+                    for ResolveTransactionSvc<T> {
+                        type Response = super::ResolveTransactionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveTransactionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TransactionService>::resolve_transaction(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveTransactionSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

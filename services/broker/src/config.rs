@@ -312,6 +312,9 @@ pub struct BrokerIntervals {
     /// If a transaction began within this time after the previous commit on its stream, its markers wait up
     /// to this time for the next transaction, and are replicated with its records. Default 5 ms.
     pub marker_delay: Duration,
+    /// How often a leader asks the coordinators about transactions that were open at its last look already.
+    /// Default 3 s.
+    pub transaction_check: Duration,
     /// How long a shutdown waits for calls and streams to end, and then again for the logs to close. Default
     /// 20 s.
     pub shutdown: Duration,
@@ -341,6 +344,7 @@ impl Default for BrokerIntervals {
             controlled_shutdown: Duration::from_secs(2),
             answer_grace: Duration::from_secs(3),
             marker_delay: Duration::from_millis(5),
+            transaction_check: Duration::from_secs(3),
             shutdown: Duration::from_secs(20),
             metadata_wait: Duration::from_secs(30),
             start: Duration::from_secs(60),

@@ -27,6 +27,7 @@ fn kind(kind: ProblemKind) -> v1::ProblemKind {
         ProblemKind::WrongClock => v1::ProblemKind::WrongClock,
         ProblemKind::Unreachable => v1::ProblemKind::Unreachable,
         ProblemKind::WaitingPartition => v1::ProblemKind::WaitingPartition,
+        ProblemKind::UnknownOutcome => v1::ProblemKind::UnknownOutcome,
     }
 }
 

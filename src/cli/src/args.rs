@@ -29,7 +29,7 @@ pub use servers::{
     BrokerArgs, ControllerArgs, CoordinatorArgs, DevArgs, SETTINGS_FILE, ServerArgs, WITH_SETTINGS_FILE,
 };
 pub use tls::{CertArgs, CertCommand, CertTarget, TlsMode};
-pub use transactions::{AbortArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
+pub use transactions::{AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
 pub use users::{LoginArgs, PasswordArgs, UserArgs, UserCommand};
 
 use crate::commands::health::HealthArgs;
@@ -287,6 +287,9 @@ pub struct TrimArgs {
     /// Delete all records
     #[arg(long, env = "THALWEG_TRIM_ALL", value_parser = FalseyValueParser::new(), group = "before")]
     pub all: bool,
+    /// Also delete records of open transactions, which may then be committed without them
+    #[arg(long, env = "THALWEG_TRIM_FORCE", value_parser = FalseyValueParser::new())]
+    pub force: bool,
 }
 
 #[derive(Debug, Args)]

@@ -19,17 +19,20 @@ pub enum ProblemKind {
     Unreachable,
     /// A partition has no leader.
     WaitingPartition,
+    /// A transaction is open, and no coordinator knows its outcome.
+    UnknownOutcome,
 }
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [ProblemKind; 6] = [
+    pub const ALL: [ProblemKind; 7] = [
         ProblemKind::DamagedData,
         ProblemKind::DataSetAside,
         ProblemKind::FullDisk,
         ProblemKind::WrongClock,
         ProblemKind::Unreachable,
         ProblemKind::WaitingPartition,
+        ProblemKind::UnknownOutcome,
     ];
 
     /// The kind's name in metrics and in the broker's log.
@@ -41,6 +44,7 @@ impl ProblemKind {
             ProblemKind::WrongClock => "wrong_clock",
             ProblemKind::Unreachable => "unreachable",
             ProblemKind::WaitingPartition => "waiting_partition",
+            ProblemKind::UnknownOutcome => "unknown_outcome",
         }
     }
 }
@@ -86,6 +90,17 @@ impl Problems {
         if self.known().remove(&(kind, subject.to_owned())).is_some() {
             tracing::info!(kind = kind.label(), subject, "a problem is over");
         }
+    }
+
+    /// Removes the problems of a kind, except those for whose subject `stays` is true.
+    pub fn clear_except(&self, kind: ProblemKind, stays: impl Fn(&str) -> bool) {
+        let subjects = self
+            .known()
+            .keys()
+            .filter(|(known, _)| *known == kind)
+            .map(|(_, subject)| subject.clone())
+            .collect::<Vec<_>>();
+        subjects.iter().filter(|subject| !stays(subject)).for_each(|subject| self.clear(kind, subject));
     }
 
     /// The number of problems of a kind.

@@ -6,7 +6,7 @@ use crate::replicas::{Partition, Role};
 use std::sync::Arc;
 use thalweg_core::batch::BatchHeader;
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::EndMarker;
+use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{ErrorCode, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_log::producer_state::ProducerEntry;
 use thalweg_log::{AppendError, Appended, Log};
@@ -106,18 +106,20 @@ pub fn append_marker_before_records(
     end(partition, role, |log| log.append_marker_before_records(marker, role.leader_epoch, now))
 }
 
-/// Aborts the transaction that `id` has had open in this partition since `first_offset`, without its
-/// coordinator.
+/// Ends the transaction that `id` has had open in this partition since `first_offset`, without its
+/// coordinator's marker.
 ///
 /// Errors: `INVALID_TRANSACTION_STATE` if there is no such transaction, and as [`append_marker`].
-pub fn abort_open(
+pub fn end_open(
     partition: &Arc<Partition>,
     role: &Role,
     id: ProducerId,
     first_offset: Offset,
+    outcome: Outcome,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let ended = end(partition, role, |log| log.abort_transaction(id, first_offset, role.leader_epoch, now));
+    let ended =
+        end(partition, role, |log| log.end_transaction(id, first_offset, outcome, role.leader_epoch, now));
     ended.map(|(write, _)| write)
 }
 
@@ -130,6 +132,23 @@ fn end(
     let log = partition.log();
     let appended = append(log).map_err(|error| errors::of_append_on(&error, role.leader, &log.data_dir()))?;
     Ok((Write::new(partition, role, &appended), MarkerHold(Arc::clone(partition))))
+}
+
+/// Checks that no open transaction loses records if the records below `before` are deleted.
+///
+/// Errors: `INVALID_TRANSACTION_STATE`.
+pub fn check_trim(partition: &Partition, before: Offset) -> Result<(), ApiError> {
+    let log = partition.log();
+    let Some(first) = log.first_open_offset().filter(|first| before > log.log_start_offset().max(*first))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "a transaction is open in {} since offset {first}, and would be committed without its records below {before}; \
+         wait for its end, or force the deletion",
+        partition.topic_partition()
+    );
+    Err(ApiError::new(ErrorCode::InvalidTransactionState, message).with_field("before_offset"))
 }
 
 /// The producers that the partition remembers, ordered by id. At most `limit`; those with an open transaction

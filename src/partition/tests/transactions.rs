@@ -23,7 +23,7 @@ use thalweg_partition::storage::{SimStorage, Storage};
 use thalweg_partition::topic_settings::{TopicSettings, log_config};
 use thalweg_partition::trace::Tracing;
 use thalweg_partition::transaction::{
-    abort_open, append_marker, append_marker_before_records, must_join, producers,
+    append_marker, append_marker_before_records, end_open, must_join, producers,
 };
 use thalweg_partition::{CommitMode, LogManager, LogManagerConfig, LogMode, ReadBound};
 use thalweg_proto::ApiError;
@@ -230,7 +230,9 @@ fn an_operator_sees_open_transactions_and_can_abort_one() {
     let found = producers(&leader.partition, true, 10);
     assert_eq!((found.len(), found[0].producer_epoch), (1, ProducerEpoch(4)));
     let since = found[0].transaction_first_offset.unwrap();
-    let abort = |since| abort_open(&leader.partition, &leader.role, ProducerId(7), since, Moment::from(NOW));
+    let abort = |since| {
+        end_open(&leader.partition, &leader.role, ProducerId(7), since, Outcome::Abort, Moment::from(NOW))
+    };
     assert_eq!(abort(Offset(9)).unwrap_err().code, ErrorCode::InvalidTransactionState);
     abort(since).unwrap();
     assert!(producers(&leader.partition, true, 10).is_empty());

@@ -176,6 +176,7 @@ by_name! {
         Some(_) => access.check(Alter, Resource::CLUSTER),
         None => access.check(Write, Resource::transactional_id(&self.transactional_id)),
     };
+    ResolveTransactionRequest, true, |self, access| access.check(Alter, Resource::CLUSTER);
     DescribeProducersRequest, false, |self, access| {
         topics(access, Read, self.partitions.iter().map(|partition| &partition.topic))
     };

@@ -322,6 +322,7 @@ fn spawn_tasks(
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&node.engine)));
     supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(node)));
+    supervisor.spawn_critical("open-transactions", crate::transaction::outcomes::watch(Arc::clone(node)));
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&node.engine)));
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(node)));
 }

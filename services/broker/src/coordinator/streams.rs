@@ -232,6 +232,8 @@ fn size(call: &Call) -> usize {
         Call::AbortTransaction(call) => call.encoded_len(),
         Call::CommitTransactionOffsets(call) => call.encoded_len(),
         Call::EndOffsetTransactions(call) => call.encoded_len(),
+        Call::FindOutcomes(call) => call.encoded_len(),
+        Call::ListOffsetTransactions(call) => call.encoded_len(),
     }
 }
 

@@ -65,13 +65,14 @@ pub async fn delete_records(
     request: v1::DeleteRecordsRequest,
     until: Instant,
 ) -> Result<v1::DeleteRecordsResponse, ApiError> {
-    let v1::DeleteRecordsRequest { partitions, routing } = &request;
+    let v1::DeleteRecordsRequest { partitions, routing, force } = &request;
+    let force = *force;
     if !is_forwarded(*routing, partitions.len(), MAX_PARTITIONS) {
         return list_offsets::delete_records(node, request).await;
     }
     let ask = |node: Arc<Node>, leader: Option<BrokerId>, partitions: Vec<v1::DeleteRecordsPartition>| {
         let routing = v1::Routing::LeaderOnly as i32;
-        let request = v1::DeleteRecordsRequest { partitions, routing };
+        let request = v1::DeleteRecordsRequest { partitions, routing, force };
         async move {
             let answer = match leader {
                 None => list_offsets::delete_records(node, request).await.map_err(local_failure)?,

@@ -131,6 +131,7 @@ guarded_service!(impl TransactionService for Guarded<Transaction> {
         list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
         describe_transactions(v1::DescribeTransactionsRequest) -> v1::DescribeTransactionsResponse;
         abort_transaction(v1::AbortTransactionRequest) -> v1::AbortTransactionResponse;
+        resolve_transaction(v1::ResolveTransactionRequest) -> v1::ResolveTransactionResponse;
         describe_producers(v1::DescribeProducersRequest) -> v1::DescribeProducersResponse;
     }
 });

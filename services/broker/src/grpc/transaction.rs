@@ -3,7 +3,7 @@
 
 use super::{Listener, caller, counted};
 use crate::node::Node;
-use crate::transaction::{self, list, offsets, partition};
+use crate::transaction::{self, list, offsets, partition, resolve};
 use crate::{forward, produce};
 use std::sync::Arc;
 use thalweg_proto::{ApiError, v1};
@@ -67,6 +67,17 @@ impl Transaction {
             (None, _) => transaction::abort(&self.node, &caller, &transactional_id).await?,
         }
         Ok(Response::new(v1::AbortTransactionResponse {}))
+    }
+
+    pub async fn resolve_transaction(
+        &self,
+        request: Request<v1::ResolveTransactionRequest>,
+    ) -> Result<Response<v1::ResolveTransactionResponse>, Status> {
+        let caller = caller(&request);
+        Ok(Response::new(match self.listener {
+            Listener::Public => resolve::everywhere(&self.node, &caller, request.into_inner()).await?,
+            Listener::Internal => resolve::here(&self.node, &caller, request.into_inner()).await?,
+        }))
     }
 
     pub async fn describe_producers(

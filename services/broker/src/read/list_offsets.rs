@@ -125,27 +125,28 @@ pub async fn delete_records(
         }
     }
     run_blocking(move || {
-        let results = request.partitions.into_iter().map(|wanted| match delete(&node, &wanted) {
-            Ok(log_start) => Ok(v1::DeleteRecordsResult {
-                topic: wanted.topic,
-                partition: wanted.partition,
-                log_start_offset: log_start.get(),
-                error: None,
-            }),
-            Err(error) if is_single => Err(error),
-            Err(error) => Ok(v1::DeleteRecordsResult {
-                topic: wanted.topic,
-                partition: wanted.partition,
-                log_start_offset: Offset::NONE.get(),
-                error: Some(error.to_proto()),
-            }),
-        });
+        let results =
+            request.partitions.into_iter().map(|wanted| match delete(&node, &wanted, request.force) {
+                Ok(log_start) => Ok(v1::DeleteRecordsResult {
+                    topic: wanted.topic,
+                    partition: wanted.partition,
+                    log_start_offset: log_start.get(),
+                    error: None,
+                }),
+                Err(error) if is_single => Err(error),
+                Err(error) => Ok(v1::DeleteRecordsResult {
+                    topic: wanted.topic,
+                    partition: wanted.partition,
+                    log_start_offset: Offset::NONE.get(),
+                    error: Some(error.to_proto()),
+                }),
+            });
         Ok(v1::DeleteRecordsResponse { results: results.collect::<Result<_, ApiError>>()? })
     })
     .await
 }
 
-fn delete(node: &Node, wanted: &v1::DeleteRecordsPartition) -> Result<Offset, ApiError> {
+fn delete(node: &Node, wanted: &v1::DeleteRecordsPartition, force: bool) -> Result<Offset, ApiError> {
     let partition = node.engine.led_here(&wanted.topic, wanted.partition)?;
     check_policy(node, &wanted.topic)?;
     let log = partition.log();
@@ -166,6 +167,9 @@ fn delete(node: &Node, wanted: &v1::DeleteRecordsPartition) -> Result<Offset, Ap
     if before > high_watermark {
         let error = errors::offset_out_of_range(before, log.log_start_offset(), high_watermark);
         return Err(error.with_field("before_offset"));
+    }
+    if !force {
+        thalweg_partition::transaction::check_trim(&partition, before)?;
     }
     let start = log.delete_records(before).map_err(|error| errors::of_read(&error, high_watermark))?;
     partition.log_start_moved();

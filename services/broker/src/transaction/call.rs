@@ -57,10 +57,7 @@ pub async fn end(
 ) -> Result<v1::EndTransactionResponse, ApiError> {
     let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
     check::producer(request.producer_id, request.producer_epoch)?;
-    let outcome = v1::TransactionOutcome::try_from(request.outcome).unwrap_or_default();
-    if outcome == v1::TransactionOutcome::Unspecified {
-        return Err(ApiError::invalid("outcome", "1 commit, 2 abort"));
-    }
+    check::outcome(request.outcome)?;
     shards::check_topic(node).await?;
     let fresh_producer_id = match request.producer_epoch >= LAST_PRODUCER_EPOCH.get().into() {
         true => fresh_producer_id(node, caller.until()).await?.get(),
@@ -123,6 +120,34 @@ pub async fn end_offset_transactions(
             };
             Ok(answer.results.into_iter().map(result).collect())
         }
+        _ => Err(unexpected_reply()),
+    }
+}
+
+/// Lists the transactions that have offsets in one shard of groups, as the markers that would abort them.
+pub async fn list_offset_transactions(
+    node: &Node,
+    caller: &Caller,
+    shard: &TopicPartition,
+) -> Result<Vec<internal::TransactionMarker>, ApiError> {
+    let call =
+        Call::ListOffsetTransactions(internal::ListOffsetTransactions { shard: shard.partition.get() });
+    match ask(node, caller, Subject::Shard(shard), call, Repeat::Safe).await? {
+        (Reply::ListOffsetTransactions(answer), _) => Ok(answer.markers),
+        _ => Err(unexpected_reply()),
+    }
+}
+
+/// Asks one shard of transactional ids what it knows of these transactions.
+pub async fn find_outcomes(
+    node: &Node,
+    caller: &Caller,
+    shard: TopicPartition,
+    transactions: Vec<internal::OpenTransaction>,
+) -> Result<Vec<internal::FoundOutcome>, ApiError> {
+    let call = Call::FindOutcomes(internal::FindOutcomes { shard: shard.partition.get(), transactions });
+    match ask(node, caller, Subject::Shard(&shard), call, Repeat::Safe).await? {
+        (Reply::FindOutcomes(answer), _) => Ok(answer.found),
         _ => Err(unexpected_reply()),
     }
 }

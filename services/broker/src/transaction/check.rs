@@ -1,8 +1,8 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
-use thalweg_core::transaction::TransactionalId;
+use thalweg_core::transaction::{Outcome, TransactionalId};
 use thalweg_core::{ProducerEpoch, ProducerId};
-use thalweg_proto::ApiError;
+use thalweg_proto::{ApiError, v1};
 
 /// Checks a transactional id.
 pub fn transactional_id(id: &str, field: &str) -> Result<TransactionalId, ApiError> {
@@ -18,5 +18,14 @@ pub fn producer(id: i64, epoch: i32) -> Result<(ProducerId, ProducerEpoch), ApiE
     match i16::try_from(epoch) {
         Ok(epoch) if epoch >= 0 => Ok((ProducerId(id), ProducerEpoch(epoch))),
         _ => Err(ApiError::invalid("producer_epoch", hint)),
+    }
+}
+
+/// Checks how a transaction is to end.
+pub fn outcome(outcome: i32) -> Result<Outcome, ApiError> {
+    match v1::TransactionOutcome::try_from(outcome) {
+        Ok(v1::TransactionOutcome::Commit) => Ok(Outcome::Commit),
+        Ok(v1::TransactionOutcome::Abort) => Ok(Outcome::Abort),
+        _ => Err(ApiError::invalid("outcome", "1 commit, 2 abort")),
     }
 }

@@ -39,16 +39,20 @@ pub async fn join(
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
 ) -> Result<EarlyMarkers, ApiError> {
-    let metadata_version = node.engine.metadata.image().version().get();
+    let image = node.engine.metadata.snapshot();
+    let metadata_version = image.version().get();
     let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in &partitions {
         topics.entry(topic).or_default().push(*partition);
     }
-    let topic = |(topic, partitions): (&str, Vec<i32>)| v1::TopicPartitions {
-        topic: topic.to_owned(),
-        partitions,
-        ..Default::default()
+    let topic = |(topic, partitions): (&str, Vec<i32>)| {
+        // The records go to the replica, which may be of an earlier topic than the metadata has.
+        let replica = partitions.first().and_then(|first| node.engine.led_here(topic, *first).ok());
+        let id =
+            replica.map(|replica| replica.topic_id()).or_else(|| image.topic(topic).map(|topic| topic.id));
+        let topic_id = id.map(|id| id.0.to_vec().into()).unwrap_or_default();
+        v1::TopicPartitions { topic: topic.to_owned(), partitions, topic_id }
     };
     let request = internal::JoinTransaction {
         transactional_id: transaction.id.to_string(),
@@ -57,6 +61,7 @@ pub async fn join(
         topics: topics.into_iter().map(topic).collect(),
         metadata_version,
     };
+    drop(image);
     let mut written = Vec::new();
     if let Some(previous) = call::join(node, caller, &transaction.id, request).await? {
         for (index, (topic, partition)) in partitions.into_iter().enumerate() {

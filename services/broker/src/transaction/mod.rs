@@ -7,6 +7,7 @@
 //!          ─► AddOffsets ─► offsets: join, then the group's coordinator          │
 //!   the partitions' leaders ─► markers: end the transaction in the log ◄─────────┘
 //! ```
+//! If a marker gets lost, `outcomes` asks the coordinator for it. If nobody knows it, an operator uses `resolve`.
 
 mod call;
 pub mod check;
@@ -17,7 +18,10 @@ pub mod list;
 pub mod marker_counts;
 pub mod markers;
 pub mod offsets;
+mod open;
+pub mod outcomes;
 pub mod partition;
+pub mod resolve;
 mod shards;
 
 pub use call::{abort, end};

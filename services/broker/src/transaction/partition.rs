@@ -5,10 +5,11 @@ use super::check;
 use crate::acks::{timed_out, wait_for_acks};
 use crate::node::Node;
 use crate::read::check_routing;
-use thalweg_core::{Moment, Offset};
+use thalweg_core::transaction::Outcome;
+use thalweg_core::{Moment, Offset, ProducerId};
 use thalweg_partition::append::{Acks, Progress};
 use thalweg_partition::errors;
-use thalweg_partition::transaction::{ProducerSummary, abort_open, producers};
+use thalweg_partition::transaction::{ProducerSummary, end_open, producers};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -68,11 +69,24 @@ fn to_proto(producer: ProducerSummary) -> v1::ProducerState {
 /// replicas in the ISR know it.
 pub async fn abort(node: &Node, wanted: &v1::PartitionTransaction, until: Instant) -> Result<(), ApiError> {
     let (producer_id, _) = check::producer(wanted.producer_id, 0)?;
-    let partition = node.engine.led_here(&wanted.topic, wanted.partition)?;
-    let not_led_here = || node.engine.not_led_here(&wanted.topic, wanted.partition);
-    let role = partition.leading().ok_or_else(not_led_here)?.clone();
+    let at = (wanted.topic.as_str(), wanted.partition);
+    end(node, at, producer_id, Offset(wanted.first_offset), Outcome::Abort, until).await
+}
+
+/// Ends the transaction that a producer has had open since `first_offset` in a partition that this broker leads.
+/// Returns when all replicas in the ISR know it.
+pub(super) async fn end(
+    node: &Node,
+    (topic, number): (&str, i32),
+    producer_id: ProducerId,
+    first_offset: Offset,
+    outcome: Outcome,
+    until: Instant,
+) -> Result<(), ApiError> {
+    let partition = node.engine.led_here(topic, number)?;
+    let role = partition.leading().ok_or_else(|| node.engine.not_led_here(topic, number))?.clone();
     let now = Moment { wall: node.engine.clock.now(), steady: node.engine.clock.steady() };
-    let write = abort_open(&partition, &role, producer_id, Offset(wanted.first_offset), now)?;
+    let write = end_open(&partition, &role, producer_id, first_offset, outcome, now)?;
     let unsettled = tokio::select! {
         () = wait_for_acks(&write, Acks::All) => timed_out(),
         () = tokio::time::sleep_until(until) => timed_out(),

@@ -2,15 +2,25 @@
 //! exist before the first transactional id is used.
 
 use crate::node::Node;
-use thalweg_core::ErrorCode;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
 /// Whether this broker's metadata has the topic.
 pub fn has_topic(node: &Node) -> bool {
     node.engine.metadata.image().topic(TRANSACTIONS_TOPIC).is_some()
+}
+
+/// All shards. None before the topic exists.
+pub fn all(node: &Node) -> Vec<TopicPartition> {
+    let image = node.engine.metadata.image();
+    let Some(topic) = image.topic(TRANSACTIONS_TOPIC) else { return Vec::new() };
+    (0..)
+        .zip(topic.partitions.iter())
+        .map(|(at, _)| TopicPartition::new(topic.name.clone(), PartitionId(at)))
+        .collect()
 }
 
 /// Checks that transactional ids can exist, for a call that does not create one.

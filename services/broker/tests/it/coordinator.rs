@@ -265,6 +265,10 @@ impl FakeCoordinator {
             Call::DeleteOffsets(request) => {
                 Reply::DeleteOffsets(self.delete_offsets(request).map_err(refused)?)
             }
+            // Like a coordinator of the previous release.
+            Call::FindOutcomes(_) | Call::ListOffsetTransactions(_) => {
+                return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
+            }
             Call::Cancel(_) => unreachable!("taken out before"),
             Call::InitProducer(call) => {
                 Reply::InitProducer(self.init_producer(call, within).await.map_err(Some)?)

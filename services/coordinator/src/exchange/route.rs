@@ -84,6 +84,10 @@ pub fn dispatch(
                 let what = TransactionCall::OfId(of, what.traced(trace_context));
                 transactions.entry(shard).or_default().push(Call { id: call, what, responder, until });
             }
+            ParsedCall::OfTransactionShard(shard, what) => {
+                queue.add_call(id, ShardId::Transactions(shard), call);
+                transactions.entry(shard).or_default().push(Call { id: call, what, responder, until });
+            }
             // Cancelling a list has no effect.
             ParsedCall::ListGroups(wanted, request) => {
                 queue.add_call(id, ShardId::Groups(PartitionId(-1)), call);
@@ -126,6 +130,7 @@ enum ParsedCall {
     OfGroup(GroupId, ShardCall),
     OfShard(PartitionId, ShardCall),
     OfTransaction(TransactionalId, IdCall),
+    OfTransactionShard(PartitionId, TransactionCall),
     ListGroups(Vec<PartitionId>, v1::ListGroupsRequest),
     ListTransactions(Vec<PartitionId>, v1::ListTransactionsRequest),
 }
@@ -184,6 +189,13 @@ fn parse_call(
         WireCall::EndOffsetTransactions(request) => {
             let what = ShardCall::EndOffsetTransactions(request.markers);
             return Ok(ParsedCall::OfShard(PartitionId(request.shard), what));
+        }
+        WireCall::ListOffsetTransactions(request) => {
+            return Ok(ParsedCall::OfShard(PartitionId(request.shard), ShardCall::ListOffsetTransactions));
+        }
+        WireCall::FindOutcomes(request) => {
+            let what = crate::transactions::parse_open(&request.transactions)?;
+            return Ok(ParsedCall::OfTransactionShard(PartitionId(request.shard), what));
         }
         WireCall::ListTransactions(request) => {
             let shards = request.shards.into_iter().map(PartitionId).collect();

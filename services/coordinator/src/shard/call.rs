@@ -71,6 +71,8 @@ pub enum ShardCall {
     CommitTransactionOffsets(internal::CommitTransactionOffsets),
     /// Ends transactions in this shard.
     EndOffsetTransactions(Vec<internal::TransactionMarker>),
+    /// Lists the transactions that have offsets in this shard.
+    ListOffsetTransactions,
     /// `GroupService.FetchOffsets`.
     FetchOffsets {
         /// The request.
@@ -111,7 +113,7 @@ impl ShardCall {
             ShardCall::FetchOffsets { request, .. } => request.encoded_len(),
             ShardCall::ListGroups(request) => request.encoded_len(),
             ShardCall::DescribeGroup(request) => request.encoded_len(),
-            ShardCall::DescribeOffsets(_) | ShardCall::Cancel => 0,
+            ShardCall::DescribeOffsets(_) | ShardCall::ListOffsetTransactions | ShardCall::Cancel => 0,
             ShardCall::DeleteGroup(request) => request.encoded_len(),
             ShardCall::DeleteOffsets(request) => request.encoded_len(),
         }
@@ -131,7 +133,7 @@ impl ShardCall {
             | ShardCall::DescribeOffsets(_)
             | ShardCall::DeleteGroup(_)
             | ShardCall::DeleteOffsets(_) => true,
-            ShardCall::ListGroups(_) | ShardCall::Cancel => false,
+            ShardCall::ListGroups(_) | ShardCall::ListOffsetTransactions | ShardCall::Cancel => false,
         }
     }
 }

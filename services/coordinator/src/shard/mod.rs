@@ -175,6 +175,7 @@ impl Shard {
             ShardCall::FetchOffsets { request, until } => {
                 self.fetch_offsets(id, request, until, topics, now, out)
             }
+            ShardCall::ListOffsetTransactions => self.list_offset_transactions(id, out),
             ShardCall::ListGroups(request) => self.list_groups(id, &request, out),
             ShardCall::DescribeGroup(request) => self.describe_group(id, &request, topics, out),
             ShardCall::DescribeOffsets(group) => self.describe_offsets(id, &group, topics, out),

@@ -141,7 +141,29 @@ impl Shard {
         self.replies.add(after, PendingReply { call, reply: Ok(reply), member: None }, out);
     }
 
-    /// Ends the transaction of one marker in all groups. Does nothing if the marker has arrived before.
+    /// Answers with the marker that would abort each transaction with pending offsets.
+    pub(super) fn list_offset_transactions(&self, call: CallId, out: &mut Output) {
+        let of_producer = |(id, groups): (&ProducerId, &BTreeSet<GroupId>)| {
+            let epochs: BTreeSet<_> =
+                groups.iter().flat_map(|group| self.group(group).pending.open_epochs(*id)).collect();
+            let coordinator_epoch =
+                self.transactions.ended.get(id).map_or(0, |end| end.marker.coordinator_epoch);
+            let producer_id = id.get();
+            epochs.into_iter().map(move |epoch| internal::TransactionMarker {
+                producer_id,
+                producer_epoch: i32::from(epoch.get()) + 1,
+                coordinator_epoch,
+                ..Default::default()
+            })
+        };
+        let markers = self.transactions.groups.iter().flat_map(of_producer).take(MAX_MARKERS).collect();
+        out.replies.push((
+            call,
+            Ok(Reply::ListOffsetTransactions(internal::ListOffsetTransactionsReply { markers })),
+        ));
+    }
+
+    /// Ends the transaction of one marker in all groups. Writes nothing if the marker has arrived before.
     ///
     /// Errors: `STALE_COORDINATOR_EPOCH`.
     fn end_transaction(
@@ -160,6 +182,8 @@ impl Shard {
                 return Err(Refusal::field(ErrorCode::StaleCoordinatorEpoch, "coordinator_epoch", message));
             }
             if marker.producer_epoch <= last.producer_epoch {
+                // Only a marker that was lost and is found again still has offsets to end.
+                self.finish_transaction(&marker, topics, now, out);
                 return Ok(());
             }
         }

@@ -5,10 +5,10 @@ use crate::serving::ShardRequest;
 use std::time::Duration;
 use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
-    Init, Join, Outcome, ProducerIdentity, TransactionPartitions, TransactionalId,
+    Init, Join, Outcome, ProducerIdentity, TopicIds, TransactionPartitions, TransactionalId,
 };
 use thalweg_core::{
-    ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
 };
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call as WireCall;
@@ -17,6 +17,9 @@ use thalweg_proto::{ApiError, v1};
 /// The longest time that markers wait, whatever a leader asks for.
 const MAX_MARKER_DELAY: Duration = Duration::from_secs(1);
 
+/// The most transactions in one call for outcomes.
+const MAX_OPEN: usize = 1_000;
+
 /// A call to a shard.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TransactionCall {
@@ -24,6 +27,8 @@ pub enum TransactionCall {
     OfId(TransactionalId, IdCall),
     /// `TransactionService.ListTransactions`, for this shard.
     List(v1::ListTransactionsRequest),
+    /// Asks for the outcomes of transactions that are open in these partitions.
+    FindOutcomes(Vec<(ProducerIdentity, TopicPartition)>),
     /// What became of markers. Has no answer.
     Marked(Vec<Marked>),
 }
@@ -100,6 +105,7 @@ impl ShardRequest for TransactionCall {
             + match self {
                 TransactionCall::OfId(_, IdCall::Join(join)) => 2 * partitions_bytes(&join.partitions),
                 TransactionCall::OfId(_, IdCall::End(end)) => 2 * partitions_bytes(&end.leader.written),
+                TransactionCall::FindOutcomes(open) => size_of_val(open.as_slice()),
                 _ => 0,
             }
     }
@@ -128,6 +134,7 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
             let join = Join {
                 who: identity(request.producer_id, request.producer_epoch)?,
                 partitions: partitions(&request.topics)?,
+                topic_ids: topic_ids(&request.topics),
                 metadata_version: MetadataVersion(request.metadata_version),
             };
             (request.transactional_id, IdCall::Join(join))
@@ -156,6 +163,32 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
     };
     let id = TransactionalId::new(&id);
     Ok((id.map_err(|error| ApiError::invalid("transactional_id", error.to_string()))?, call))
+}
+
+/// Checks a call for outcomes.
+///
+/// Errors: `INVALID_REQUEST`.
+pub fn parse_open(transactions: &[internal::OpenTransaction]) -> Result<TransactionCall, ApiError> {
+    if transactions.len() > MAX_OPEN {
+        return Err(ApiError::invalid("transactions", format!("name at most {MAX_OPEN} transactions")));
+    }
+    let parse = |open: &internal::OpenTransaction| {
+        let topic = TopicName::new(&open.topic)
+            .map_err(|error| ApiError::invalid("transactions.topic", error.to_string()))?;
+        Ok((
+            identity(open.producer_id, open.producer_epoch)?,
+            TopicPartition::new(topic, PartitionId(open.partition)),
+        ))
+    };
+    transactions.iter().map(parse).collect::<Result<_, _>>().map(TransactionCall::FindOutcomes)
+}
+
+/// The ids of the topics that have one.
+fn topic_ids(topics: &[v1::TopicPartitions]) -> TopicIds {
+    let id = |topic: &v1::TopicPartitions| {
+        Some((TopicName::new(&topic.topic).ok()?, TopicId(topic.topic_id[..].try_into().ok()?)))
+    };
+    topics.iter().filter(|topic| !topic.partitions.is_empty()).filter_map(id).collect()
 }
 
 fn of_leader(message: &internal::LeaderMarkers) -> Result<LeaderMarkers, ApiError> {

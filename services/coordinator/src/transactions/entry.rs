@@ -32,6 +32,9 @@ pub(super) struct Entry {
     /// owner of the shard then assumes that the next transaction has begun in all of them. So these
     /// partitions join the next transaction without a write.
     pub(super) inherited: Option<TransactionPartitions>,
+    /// Whether the previous owner of the shard may have let the inherited partitions join the next transaction,
+    /// and nothing has shown yet that it has begun.
+    pub(super) may_have_begun: bool,
     /// When the completed state is written, if no transaction begins before.
     pub(super) write_at: Option<Duration>,
     /// When the outcome of the transaction was decided, on the same clock.

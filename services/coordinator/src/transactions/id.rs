@@ -13,8 +13,8 @@ use thalweg_core::metadata::command::Refusal;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
-    Answer, Decision, EpochChange, Join, ProducerIdentity, TransactionMetadata, TransactionPartitions,
-    TransactionState, TransactionalId, requests,
+    Answer, Decision, EpochChange, Join, Outcome, ProducerIdentity, TransactionMetadata,
+    TransactionPartitions, TransactionState, TransactionalId, requests,
 };
 use thalweg_core::{ErrorCode, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
@@ -27,6 +27,13 @@ const COMPLETE_WRITE_DELAY: Duration = Duration::from_millis(50);
 
 impl TransactionShard {
     pub(super) fn handle_id(&mut self, id: &TransactionalId, call_id: CallId, call: IdCall, now: Now) {
+        match &call {
+            IdCall::Join(Join { who, .. }) | IdCall::End(End { who, .. }) => {
+                self.assume_begun(id, Some(*who), now)
+            }
+            IdCall::Init(_) | IdCall::Abort => self.assume_begun(id, None, now),
+            IdCall::Describe => {}
+        }
         if let IdCall::Join(join) = &call
             && let Some(previous) = self.join_without_write(id, join, now)
         {
@@ -36,6 +43,7 @@ impl TransactionShard {
         if let IdCall::End(end) = &call {
             self.note_leader_markers(id, end, now);
         }
+        self.abort_if_recreated(id, &call, now);
         let known = self.ids.get(id).and_then(|entry| entry.state.as_ref());
         let decided = match &call {
             IdCall::Init(init) => requests::init_producer(known, *init, now.wall),
@@ -61,6 +69,54 @@ impl TransactionShard {
         match answer {
             Answer::Producer(identity) => self.reply(id, call_id, Ok(reply(&call, identity)), now),
             Answer::WhenComplete => self.hold(id, call_id, call, now),
+        }
+    }
+
+    /// Opens the transaction that the previous owner of the shard may have begun without a write, in all
+    /// partitions that can be part of it. With `who`, only if that is its identity.
+    ///
+    /// Until then the transaction has no timeout, so that a producer that was only idle can go on.
+    pub(super) fn assume_begun(&mut self, id: &TransactionalId, who: Option<ProducerIdentity>, now: Now) {
+        let Some(entry) = self.ids.get_mut(id).filter(|entry| entry.may_have_begun) else { return };
+        let Some(state) = entry.state.as_ref().filter(|state| who.is_none() || who == state.current()) else {
+            return;
+        };
+        entry.may_have_begun = false;
+        if let Some(partitions) = entry.inherited.clone() {
+            let next = TransactionMetadata {
+                state: TransactionState::Ongoing,
+                partitions,
+                started_at: now.wall,
+                ..state.clone()
+            };
+            self.store(id, next, now);
+        } else {
+            entry.early =
+                Some(EarlyTransaction { partitions: state.partitions.clone(), started_at: now.wall });
+        }
+    }
+
+    /// Aborts the transaction of a join or a commit if one of its topics was deleted and created again. The call
+    /// is then refused with that cause.
+    fn abort_if_recreated(&mut self, id: &TransactionalId, call: &IdCall, now: Now) {
+        let Some(state) = self.ids.get(id).and_then(|entry| entry.state.as_ref()) else { return };
+        let aborted = match call {
+            IdCall::Join(join) => state.abort_if_recreated(join.who, &join.topic_ids, now.wall),
+            // Older metadata may still have an earlier topic.
+            IdCall::End(End { who, outcome: Outcome::Commit, .. })
+                if self.image.version() >= state.metadata_version =>
+            {
+                let id_now = |name: &TopicName| Some((name.clone(), self.image.topic(name.as_str())?.id));
+                state.abort_if_recreated(
+                    *who,
+                    &state.partitions.keys().filter_map(id_now).collect(),
+                    now.wall,
+                )
+            }
+            _ => None,
+        };
+        if let Some(next) = aborted {
+            self.store(id, next, now);
         }
     }
 
@@ -112,6 +168,7 @@ impl TransactionShard {
             || state.next_producer_id.is_some()
             || join.metadata_version > state.metadata_version
             || !includes(inherited, &join.partitions)
+            || state.other_topic(&join.topic_ids).is_some()
             || !has_room
         {
             return None;
@@ -177,7 +234,7 @@ impl TransactionShard {
         self.set_write_at(id, None);
         self.set_inherited(id, None);
         if let Some(entry) = self.ids.get_mut(id) {
-            entry.last_write = write;
+            (entry.last_write, entry.may_have_begun) = (write, false);
         }
         self.changed.insert(id.clone());
         write
@@ -311,7 +368,8 @@ impl TransactionShard {
             self.store(id, next, now);
         } else {
             let inherited = state.partitions.clone();
-            let is_idle = early.is_none();
+            // If the next transaction may have begun, the log must go on saying so.
+            let is_idle = early.is_none() && !entry.may_have_begun;
             let next = match early {
                 Some(EarlyTransaction { partitions, started_at }) => {
                     TransactionMetadata { state: TransactionState::Ongoing, partitions, started_at, ..next }

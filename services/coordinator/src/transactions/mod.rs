@@ -12,7 +12,8 @@
 //! - **Replies and markers report only durable states.** So the next owner of the shard knows at least as
 //!   much as any producer or partition.
 //! - **The next transaction can begin at once** in partitions of the previous one. The coordinator does not
-//!   write this down: a new owner of the shard assumes it.
+//!   write this down: a new owner of the shard assumes it as soon as the producer or a leader shows that
+//!   the transaction has begun.
 //! - **Other calls of the next transaction wait** until every partition has the marker of the previous one.
 //!   They are then handled in the order of their arrival.
 //! - **Each record has the whole state of an id.** If a state changes several times
@@ -25,11 +26,12 @@ mod entry;
 mod id;
 mod leader_markers;
 pub mod metrics;
+mod outcomes;
 #[cfg(test)]
 mod tests;
 mod trace;
 
-pub use call::{IdCall, Marked, TransactionCall, parse};
+pub use call::{IdCall, Marked, TransactionCall, parse, parse_open};
 pub use config::{ID_EXPIRATION, MAX_TIMEOUT, TransactionConfig};
 pub use describe::MAX_LISTED;
 pub use metrics::TransactionMetrics;
@@ -37,7 +39,7 @@ pub use metrics::TransactionMetrics;
 use crate::markers::MarkerOrder;
 use crate::serving::{CallResult, Encoded, ShardMachine};
 use crate::shard::{CallId, ClusterTopics, ImageTopics, Now, WriteId};
-use entry::{EarlyTransaction, Entry, timeout};
+use entry::{Entry, timeout};
 use metrics::{Counts, ShardGauges};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -45,6 +47,7 @@ use std::time::Duration;
 use thalweg_client::trace::Tracing;
 use thalweg_core::group::decode_lease_marker;
 use thalweg_core::group::records::{MAX_VALUE_BYTES, RecordError};
+use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::transaction::records::encode;
@@ -54,7 +57,7 @@ use thalweg_proto::internal::v1::group_reply::Reply;
 use trace::TracedStep;
 
 /// The maximum size of a record without the partitions, and of the batch around it, in bytes.
-const RECORD_SLACK: usize = 1024;
+const RECORD_SLACK: usize = 1536;
 /// The approximate size of a reply that waits for a write, in bytes.
 const WAITING_REPLY_BYTES: usize = 256;
 /// By how much the epoch of a lease is raised if a partition knows a newer one. More than the number of
@@ -71,6 +74,8 @@ pub struct TransactionShard {
     coordinator: CoordinatorId,
     config: TransactionConfig,
     ids: BTreeMap<TransactionalId, Entry>,
+    /// The newest metadata.
+    image: Arc<MetadataImage>,
     /// The ids whose state changed since the last write.
     changed: BTreeSet<TransactionalId>,
     /// The last write that was taken.
@@ -139,6 +144,7 @@ impl TransactionShard {
             coordinator,
             config,
             ids: BTreeMap::new(),
+            image: Arc::new(MetadataImage::new()),
             changed: BTreeSet::new(),
             written: WriteId(0),
             durable: WriteId(0),
@@ -228,11 +234,10 @@ impl TransactionShard {
         };
         let expired = self.ids.iter().filter(|(_, entry)| is_expired(entry)).map(|(id, _)| id.clone());
         for id in expired.collect::<Vec<_>>() {
-            let write = self.next_write();
+            let write = self.write_state(&id);
             if let Some(entry) = self.ids.get_mut(&id) {
-                (entry.state, entry.last_write) = (None, write);
+                entry.state = None;
             }
-            self.changed.insert(id.clone());
             self.after(write, AfterWrite::Forget(id), now);
         }
     }
@@ -294,9 +299,8 @@ impl ShardMachine for TransactionShard {
             if state.state.decided().is_some() {
                 decided.push(id.clone());
                 // The last owner may have let the same partitions join the next transaction.
-                let (partitions, started_at) = (state.partitions.clone(), state.updated_at);
-                let keeps_id = state.next_producer_id == ProducerId::NONE && state.current().is_some();
-                entry.early = keeps_id.then_some(EarlyTransaction { partitions, started_at });
+                entry.may_have_begun =
+                    state.next_producer_id == ProducerId::NONE && state.current().is_some();
             }
             let Some(since) = entry.open_since() else { continue };
             // A clock that was wrong at the start of the transaction must not abort it early, and must not
@@ -324,6 +328,7 @@ impl ShardMachine for TransactionShard {
         match call {
             TransactionCall::OfId(of, call) => self.handle_id(&of, id, call, now),
             TransactionCall::List(request) => self.list(id, &request, now),
+            TransactionCall::FindOutcomes(open) => self.find_outcomes(id, &open, now),
             TransactionCall::Marked(marked) => marked.into_iter().for_each(|marked| self.marked(marked, now)),
         }
     }
@@ -343,6 +348,7 @@ impl ShardMachine for TransactionShard {
     }
 
     fn topics_changed(&mut self, topics: &Arc<ClusterTopics>, _: Now) {
+        self.image = Arc::clone(topics.image());
         let topic = topics.image().topic(TRANSACTIONS_TOPIC);
         let batch = topic.map_or(MAX_VALUE_BYTES, |topic| topic.config.max_message_bytes);
         self.max_record_partitions = batch.min(MAX_VALUE_BYTES).saturating_sub(RECORD_SLACK);

@@ -22,8 +22,9 @@ pub enum TransactionCommand {
   thalweg transaction list --state ongoing --open-for 10s
   thalweg transaction list --topic events              also finds transactions that hang
 
-A transaction hangs if it is open in a partition and its coordinator does not know it. Readers with --isolation read_committed
-then wait for ever. The last column shows how to abort it."
+A transaction hangs if it is open in a partition and its coordinator does not have it open. Readers with --isolation read_committed
+wait for it. The partition's leader gets the outcome from the coordinator within seconds. If nobody knows the outcome,
+`thalweg cluster health` names the transaction, and `thalweg transaction resolve` ends it."
     )]
     List {
         /// Show only ids in this state. Can be repeated
@@ -56,8 +57,38 @@ then wait for ever. The last column shows how to abort it."
   thalweg transaction abort --partition events:0 --producer-id 4711 --first-offset 1234
 
 The producer learns that its transaction is aborted, and can begin another one.
-`thalweg transaction list --topic T` prints the second form for transactions that hang. It is refused for others.")]
+The second form is only for a transaction that hangs, and only for one partition. Prefer `thalweg transaction resolve`.")]
     Abort(AbortArgs),
+    /// Commit or abort a transaction whose outcome no coordinator knows, in all its partitions and groups
+    #[command(after_help = "Example:
+  thalweg transaction resolve --producer-id 4711 --producer-epoch 3 --outcome abort
+
+`thalweg cluster health` names such transactions. The command is refused if a coordinator has the transaction open, or knows
+the other outcome.")]
+    Resolve(ResolveArgs),
+}
+
+/// Arguments of `transaction resolve`.
+#[derive(Debug, Args)]
+pub struct ResolveArgs {
+    /// Producer id of the transaction
+    #[arg(long, env = "THALWEG_PRODUCER_ID", value_name = "P", value_parser = clap::value_parser!(i64).range(0..))]
+    pub producer_id: i64,
+    /// Producer epoch of the transaction
+    #[arg(long, env = "THALWEG_PRODUCER_EPOCH", value_name = "E", value_parser = clap::value_parser!(i16).range(0..))]
+    pub producer_epoch: i16,
+    /// How the transaction ends
+    #[arg(long, env = "THALWEG_OUTCOME", value_enum, value_name = "OUTCOME")]
+    pub outcome: OutcomeArg,
+}
+
+/// How a transaction ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum OutcomeArg {
+    /// Its records and offsets count
+    Commit,
+    /// Its records and offsets do not count
+    Abort,
 }
 
 /// Arguments of `transaction abort`: ids, or one transaction in one partition.

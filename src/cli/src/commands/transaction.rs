@@ -1,6 +1,7 @@
-//! `thalweg transaction`: list, describe and abort transactions.
+//! `thalweg transaction`: list, describe, abort and resolve transactions.
 
 mod partitions;
+mod resolve;
 
 use super::group::describe::short;
 use crate::args::{AbortArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
@@ -27,6 +28,7 @@ pub async fn run(global: &Global, args: TransactionArgs) -> Result<(), CliError>
         }
         TransactionCommand::Describe { ids } => describe(global, &admin, &ids).await,
         TransactionCommand::Abort(args) => abort(global, &admin, args).await,
+        TransactionCommand::Resolve(args) => resolve::run(global, &admin, args).await,
     }
 }
 

@@ -122,12 +122,33 @@ impl Admin {
     }
 
     /// Deletes the records below offset `before`. [`Offset::NONE`] stands for the high watermark. Returns the
-    /// first remaining offset.
+    /// first remaining offset. Fails with `INVALID_TRANSACTION_STATE` if an open transaction has some of the records.
     pub async fn delete_records(
         &self,
         topic: &str,
         partition: PartitionId,
         before: Offset,
+    ) -> Result<Offset, ClientError> {
+        self.trim(topic, partition, before, false).await
+    }
+
+    /// Like [`delete_records`](Self::delete_records), also for records of an open transaction. It may then be
+    /// committed without them.
+    pub async fn force_delete_records(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        before: Offset,
+    ) -> Result<Offset, ClientError> {
+        self.trim(topic, partition, before, true).await
+    }
+
+    async fn trim(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        before: Offset,
+        force: bool,
     ) -> Result<Offset, ClientError> {
         let request = proto::DeleteRecordsRequest {
             partitions: vec![proto::DeleteRecordsPartition {
@@ -136,6 +157,7 @@ impl Admin {
                 before_offset: before.get(),
             }],
             routing: proto::Routing::AnyBroker.into(),
+            force,
         };
         let answer = self
             .client

@@ -78,6 +78,20 @@ impl Admin {
         self.abort(proto::AbortTransactionRequest { transactional_id, partition: Some(transaction) }).await
     }
 
+    /// Commits or aborts a transaction whose outcome no coordinator knows, wherever it is open. The brokers report
+    /// such a transaction as a problem, with its producer id and epoch. Returns the partitions that had it open.
+    pub async fn resolve_transaction(
+        &self,
+        producer_id: i64,
+        producer_epoch: i32,
+        outcome: proto::TransactionOutcome,
+    ) -> Result<Vec<proto::TopicPartitions>, ClientError> {
+        let request =
+            proto::ResolveTransactionRequest { producer_id, producer_epoch, outcome: outcome.into() };
+        let resolve = |channel| async move { transactions(channel).resolve_transaction(request).await };
+        Ok(self.client.call(resolve).await?.partitions)
+    }
+
     async fn abort(&self, request: proto::AbortTransactionRequest) -> Result<(), ClientError> {
         let limit = self.client.config().request_timeout;
         let abort = |channel| {

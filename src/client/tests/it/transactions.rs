@@ -255,6 +255,13 @@ impl TransactionService for Service {
         Ok(Response::new(DescribeTransactionsResponse { transactions }))
     }
 
+    async fn resolve_transaction(
+        &self,
+        _: Request<ResolveTransactionRequest>,
+    ) -> Result<Response<ResolveTransactionResponse>, Status> {
+        Err(Status::unimplemented("tested with real brokers"))
+    }
+
     async fn abort_transaction(
         &self,
         request: Request<AbortTransactionRequest>,

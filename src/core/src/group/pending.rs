@@ -80,6 +80,12 @@ impl PendingOffsets {
         self.producers.keys().copied()
     }
 
+    /// The producer's epoch for each of its pending offsets that is not superseded.
+    pub fn open_epochs(&self, id: ProducerId) -> impl Iterator<Item = ProducerEpoch> {
+        let pending = self.producers.get(&id).into_iter().flatten().filter_map(|at| self.get(at));
+        pending.filter(|pending| !pending.is_superseded).map(|pending| pending.producer_epoch)
+    }
+
     /// Whether the producer has a pending offset.
     pub fn has_producer(&self, id: ProducerId) -> bool {
         self.producers.contains_key(&id)
@@ -160,8 +166,7 @@ impl Group {
     }
 
     /// The changes that end a producer's transaction: on commit, its offsets become the committed ones,
-    /// unless they are superseded. Does not change offsets of newer transactions, which have the marker's
-    /// epoch or a higher one.
+    /// unless they are superseded. Does not change offsets of its other transactions.
     ///
     /// If the transaction is aborted and the committed offset belongs to an earlier topic with the same name,
     /// the group starts at the beginning of the new topic.
@@ -169,16 +174,15 @@ impl Group {
         let mut changes = Vec::new();
         for at in self.pending.producers.get(&marker.producer_id).into_iter().flatten() {
             let Some(pending) = self.pending.get(at) else { continue };
-            if pending.producer_epoch >= marker.producer_epoch {
+            // The marker has the epoch after its transaction. Offsets with a still older epoch belong to a
+            // transaction whose marker was lost, and wait for its outcome.
+            let distance = i32::from(marker.producer_epoch.get()) - i32::from(pending.producer_epoch.get());
+            if distance < 1 || (distance > 1 && !pending.is_superseded && !planted(Bug::NextMarkerDecides)) {
                 continue;
             }
-            // The marker has the epoch after its transaction. Offsets with a still older epoch belong to a
-            // transaction that has ended before.
-            let is_ended =
-                i32::from(pending.producer_epoch.get()) + 1 == i32::from(marker.producer_epoch.get());
             let offset = match (self.offsets.get(at), pending.offset.topic) {
                 _ if pending.is_superseded => None,
-                _ if marker.outcome == Outcome::Commit && is_ended => Some(pending.offset.clone()),
+                _ if marker.outcome == Outcome::Commit => Some(pending.offset.clone()),
                 (Some(before), Some(id)) if !before.is_of(id) => {
                     Some(CommittedOffset::beginning_of(id, pending.offset.at))
                 }

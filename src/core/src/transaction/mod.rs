@@ -11,6 +11,7 @@
 //! decision about a transaction raises the epoch, the markers carry the new one, and the next transaction
 //! uses it. So each late request of an ended transaction has an older epoch.
 
+mod history;
 mod marker;
 pub mod records;
 pub mod requests;
@@ -19,9 +20,10 @@ pub mod state;
 mod tests;
 
 pub use crate::group::TransactionalId;
+pub use history::History;
 pub use marker::{EndMarker, MARKER_BYTES, Outcome};
 pub use records::TransactionRecord;
 pub use requests::{Answer, Decision, Init, Join};
 pub use state::{
-    EpochChange, ProducerIdentity, TransactionMetadata, TransactionPartitions, TransactionState,
+    EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };

@@ -5,13 +5,14 @@
 //! tags. Kafka's tools skip them.
 
 use super::TransactionalId;
+use super::history::History;
 use super::marker::Outcome;
 use super::state::{
-    EpochChange, ProducerIdentity, TransactionMetadata, TransactionPartitions, TransactionState,
+    EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
 use crate::group::bytes::{Reader, put_text, put_varint};
 use crate::group::records::{MAX_VALUE_BYTES, RecordError};
-use crate::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicName};
+use crate::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
 use std::collections::BTreeSet;
 
 const KEY: i16 = 0;
@@ -32,13 +33,18 @@ mod tag {
     pub(super) const EPOCH_CHANGE: usize = 1_001;
     pub(super) const METADATA_VERSION: usize = 1_002;
     pub(super) const EARLIER_END: usize = 1_003;
+    /// For each run: producer id, first epoch, and one byte that is 1 for commits.
+    pub(super) const HISTORY: usize = 1_004;
+    pub(super) const RECREATED_TOPIC: usize = 1_005;
+    /// A tag of each topic.
+    pub(super) const TOPIC_ID: usize = 1_000;
 }
 
 /// The maximum number of tagged fields. A newer version may write fields that this version does not know.
 const MAX_TAGS: usize = 64;
-/// The largest size of a topic in a value, without its name and partitions: two lengths and the count of
-/// tags.
-const TOPIC_BYTES: usize = 8;
+/// The largest size of a topic in a value, without its name and partitions: two lengths, and the tag with its
+/// id.
+const TOPIC_BYTES: usize = 8 + 19;
 const PARTITION_BYTES: usize = 4;
 
 /// A record of `__transaction_state`.
@@ -110,7 +116,13 @@ fn encode_value(metadata: &TransactionMetadata) -> Vec<u8> {
             bytes.extend(topic.as_str().as_bytes());
             put_compact_len(&mut bytes, partitions.len());
             partitions.iter().for_each(|partition| bytes.extend(partition.get().to_be_bytes()));
-            bytes.push(0);
+            let id = metadata.topic_ids.get(topic);
+            bytes.push(u8::from(id.is_some()));
+            if let Some(id) = id {
+                put_varint(&mut bytes, tag::TOPIC_ID as u32);
+                put_varint(&mut bytes, id.0.len() as u32);
+                bytes.extend(id.0);
+            }
         }
     }
     bytes.extend(metadata.updated_at.as_millis().to_be_bytes());
@@ -143,6 +155,16 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
         let [high, low] = epoch.get().to_be_bytes();
         put(tag::EARLIER_END, &[high, low, u8::from(outcome == Outcome::Commit)], false);
     }
+    let mut history = Vec::new();
+    for (first, outcome) in metadata.history.runs() {
+        history.extend(first.id.get().to_be_bytes());
+        history.extend(first.epoch.get().to_be_bytes());
+        history.push(u8::from(*outcome == Outcome::Commit));
+    }
+    put(tag::HISTORY, &history, history.is_empty());
+    if let Some(topic) = &metadata.recreated {
+        put(tag::RECREATED_TOPIC, topic.as_str().as_bytes(), false);
+    }
     put_varint(to, count);
     to.extend(tags);
 }
@@ -165,13 +187,16 @@ fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordError> {
     let state = i8::from_be_bytes(bytes.take()?);
     let state = TransactionState::ALL.into_iter().find(|known| *known as i8 == state);
     let state = state.ok_or(RecordError::Malformed("the state of a transaction"))?;
-    let partitions = decode_partitions(&mut bytes, is_flexible)?;
+    let (partitions, topic_ids) = decode_partitions(&mut bytes, is_flexible)?;
     let mut metadata = TransactionMetadata {
         producer,
         next_producer_id: ProducerId::NONE,
         last: ProducerIdentity::NONE,
         change: EpochChange::TakenOver,
         earlier: None,
+        recreated: None,
+        history: History::default(),
+        topic_ids,
         timeout_ms,
         state,
         partitions,
@@ -200,8 +225,8 @@ fn length(bytes: &mut Reader<'_>, is_flexible: bool) -> Result<Option<usize>, Re
 fn decode_partitions(
     bytes: &mut Reader<'_>,
     is_flexible: bool,
-) -> Result<TransactionPartitions, RecordError> {
-    let mut all = TransactionPartitions::new();
+) -> Result<(TransactionPartitions, TopicIds), RecordError> {
+    let (mut all, mut ids) = (TransactionPartitions::new(), TopicIds::new());
     for _ in 0..length(bytes, is_flexible)?.unwrap_or(0) {
         let topic = if is_flexible {
             let len = length(bytes, true)?.ok_or(RecordError::Malformed("a topic is missing"))?;
@@ -216,15 +241,20 @@ fn decode_partitions(
             partitions.insert(PartitionId(i32::from_be_bytes(bytes.take()?)));
         }
         if is_flexible {
-            for_each_tag(bytes, |_, _| Ok(()))?;
+            for_each_tag(bytes, |tag, _, mut value| {
+                if tag == tag::TOPIC_ID {
+                    ids.insert(topic.clone(), TopicId(value.take()?));
+                }
+                Ok(())
+            })?;
         }
         all.insert(topic, partitions);
     }
-    Ok(all)
+    Ok((all, ids))
 }
 
 fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Result<(), RecordError> {
-    for_each_tag(bytes, |tag, mut value| {
+    for_each_tag(bytes, |tag, len, mut value| {
         match tag {
             tag::PREVIOUS_PRODUCER_ID => {
                 metadata.last.id = ProducerId(i64::from_be_bytes(value.take()?));
@@ -249,6 +279,18 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
                 let outcome = if is_commit == 1 { Outcome::Commit } else { Outcome::Abort };
                 metadata.earlier = Some((ProducerEpoch(i16::from_be_bytes([high, low])), outcome));
             }
+            tag::HISTORY => {
+                let mut runs = Vec::new();
+                while !value.is_empty() {
+                    let id = ProducerId(i64::from_be_bytes(value.take()?));
+                    let [high, low, is_commit] = value.take()?;
+                    let first =
+                        ProducerIdentity { id, epoch: ProducerEpoch(i16::from_be_bytes([high, low])) };
+                    runs.push((first, if is_commit == 1 { Outcome::Commit } else { Outcome::Abort }));
+                }
+                metadata.history = History::of(runs);
+            }
+            tag::RECREATED_TOPIC => metadata.recreated = TopicName::new(value.text_of(len)?).ok(),
             _ => {}
         }
         Ok(())
@@ -257,7 +299,7 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
 
 fn for_each_tag<'a>(
     bytes: &mut Reader<'a>,
-    mut read: impl FnMut(usize, Reader<'a>) -> Result<(), RecordError>,
+    mut read: impl FnMut(usize, usize, Reader<'a>) -> Result<(), RecordError>,
 ) -> Result<(), RecordError> {
     let count = bytes.varint()?;
     if count > MAX_TAGS {
@@ -265,7 +307,7 @@ fn for_each_tag<'a>(
     }
     for _ in 0..count {
         let (tag, len) = (bytes.varint()?, bytes.varint()?);
-        read(tag, Reader::new(bytes.bytes(len)?))?;
+        read(tag, len, Reader::new(bytes.bytes(len)?))?;
     }
     Ok(())
 }

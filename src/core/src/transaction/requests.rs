@@ -6,7 +6,7 @@
 use super::marker::Outcome;
 use super::records::partitions_bytes;
 use super::state::{
-    EpochChange, LAST_PRODUCER_EPOCH, ProducerIdentity, TransactionMetadata, TransactionPartitions,
+    EpochChange, LAST_PRODUCER_EPOCH, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions,
     TransactionState,
 };
 use crate::metadata::command::Refusal;
@@ -134,6 +134,8 @@ pub struct Join {
     pub who: ProducerIdentity,
     /// The partitions. At least one.
     pub partitions: TransactionPartitions,
+    /// The ids of their topics. An older sender tells none.
+    pub topic_ids: TopicIds,
     /// The metadata in which the sender found the partitions.
     pub metadata_version: MetadataVersion,
 }
@@ -146,7 +148,7 @@ pub struct Join {
 /// partitions.
 pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, now: Timestamp) -> Decided {
     let known = existing(known)?;
-    let Join { who, partitions, metadata_version } = join;
+    let Join { who, partitions, topic_ids, metadata_version } = join;
     if known.current() != Some(*who) {
         return Err(ended(known, *who));
     }
@@ -166,6 +168,9 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
             TransactionMetadata { state, started_at: now, metadata_version, ..known.clone() }
         }
     };
+    // Ids of the previous transaction do not count for this one.
+    next.topic_ids.retain(|topic, _| next.partitions.contains_key(topic));
+    next.topic_ids.extend(topic_ids.clone());
     for (topic, partitions) in partitions {
         next.partitions.entry(topic.clone()).or_default().extend(partitions);
     }
@@ -185,7 +190,7 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
 /// Commits or aborts a transaction. `fresh` is a producer id that nobody uses, or none.
 ///
 /// Errors: `UNKNOWN_TRANSACTIONAL_ID`, `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT`, `TRANSACTION_ABORTED`, and
-/// `INVALID_TRANSACTION_STATE` if there is nothing to commit or the transaction has the other outcome.
+/// `INVALID_TRANSACTION_STATE` if the transaction has the other outcome.
 pub fn end(
     known: Option<&TransactionMetadata>,
     who: ProducerIdentity,
@@ -199,6 +204,9 @@ pub fn end(
     if let Some(change) = known.end_of(who) {
         return end_again(known, who, change, outcome, fresh, now);
     }
+    if known.outcome_of(who) == Some(Outcome::Commit) {
+        return end_again(known, who, EpochChange::Committed, outcome, fresh, now);
+    }
     if known.current() != Some(who) {
         return fenced(who);
     }
@@ -206,16 +214,16 @@ pub fn end(
         check_fresh(fresh)?;
     }
     let change = outcome.into();
-    match (known.state, outcome) {
-        (TransactionState::PrepareCommit | TransactionState::PrepareAbort, _) => Ok(WAIT),
-        (TransactionState::Ongoing, _) => changed(known.decide(outcome, change, fresh, now)),
-        (_, Outcome::Commit) => refuse(
-            ErrorCode::InvalidTransactionState,
-            "there is nothing to commit: no records were written and no offsets were added",
-        ),
-        // A batch of this transaction may still be on its way. The new epoch fences it.
-        (_, Outcome::Abort) => {
-            let next = known.with_next_epoch(TransactionState::CompleteAbort, change, fresh, now);
+    match known.state {
+        TransactionState::PrepareCommit | TransactionState::PrepareAbort => Ok(WAIT),
+        TransactionState::Ongoing => changed(known.decide(outcome, change, fresh, now)),
+        // The transaction is empty. A batch of it may still be on its way, and the new epoch fences it.
+        TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
+            let state = match outcome {
+                Outcome::Commit => TransactionState::CompleteCommit,
+                Outcome::Abort => TransactionState::CompleteAbort,
+            };
+            let next = known.with_next_epoch(state, change, fresh, now);
             changed(TransactionMetadata { started_at: now, ..next })
         }
     }
@@ -236,7 +244,7 @@ fn end_again(
         (EpochChange::Committed, Outcome::Abort) => {
             return refuse(ErrorCode::InvalidTransactionState, "the transaction is committed");
         }
-        (EpochChange::TimedOut | EpochChange::AbortedByOperator, Outcome::Commit) => {
+        (_, Outcome::Commit) if change.is_by_server() => {
             return Err(ended(known, who));
         }
         (_, Outcome::Commit) => {
@@ -308,6 +316,14 @@ fn ended(known: &TransactionMetadata, who: ProducerIdentity) -> Refusal {
         EpochChange::AbortedByOperator => (
             ErrorCode::TransactionAborted,
             "an operator has aborted the transaction; abort it too, and begin again".to_owned(),
+        ),
+        EpochChange::TopicRecreated => (
+            ErrorCode::TransactionAborted,
+            format!(
+                "topic {} was deleted and created again during the transaction, so the transaction was aborted; abort it \
+                 too, and begin again",
+                known.recreated.as_ref().map_or("?", |topic| topic.as_str())
+            ),
         ),
         EpochChange::Renewed | EpochChange::Committed | EpochChange::Aborted => (
             ErrorCode::InvalidTransactionState,

@@ -1,8 +1,10 @@
 //! The state of one transactional id, and how it changes.
 
+use super::history::History;
 use super::marker::{EndMarker, Outcome};
 use crate::{
-    LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicName, TopicPartition,
+    LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
+    TopicPartition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -91,18 +93,31 @@ pub enum EpochChange {
     TimedOut = 4,
     /// An operator aborted the transaction.
     AbortedByOperator = 5,
+    /// A topic of the transaction was deleted and created again.
+    TopicRecreated = 6,
 }
 
 impl EpochChange {
     /// All reasons, ordered by number.
-    pub const ALL: [EpochChange; 6] = [
+    pub const ALL: [EpochChange; 7] = [
         EpochChange::TakenOver,
         EpochChange::Renewed,
         EpochChange::Committed,
         EpochChange::Aborted,
         EpochChange::TimedOut,
         EpochChange::AbortedByOperator,
+        EpochChange::TopicRecreated,
     ];
+
+    /// The outcome of the epoch's transaction.
+    fn outcome(self) -> Outcome {
+        if self == EpochChange::Committed { Outcome::Commit } else { Outcome::Abort }
+    }
+
+    /// Whether the server has aborted the transaction, and its producer may go on.
+    pub(super) fn is_by_server(self) -> bool {
+        matches!(self, EpochChange::TimedOut | EpochChange::AbortedByOperator | EpochChange::TopicRecreated)
+    }
 }
 
 impl From<Outcome> for EpochChange {
@@ -116,6 +131,9 @@ impl From<Outcome> for EpochChange {
 
 /// The partitions of a transaction, by topic.
 pub type TransactionPartitions = BTreeMap<TopicName, BTreeSet<PartitionId>>;
+
+/// The ids of topics, by name.
+pub type TopicIds = BTreeMap<TopicName, TopicId>;
 
 /// The state of one transactional id, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,12 +152,19 @@ pub struct TransactionMetadata {
     /// itself, and how. The server has aborted all epochs after it. The producer may never have used them,
     /// because a new owner of the shard takes the next transaction for open.
     pub earlier: Option<(ProducerEpoch, Outcome)>,
+    /// If `change` is [`EpochChange::TopicRecreated`]: the topic.
+    pub recreated: Option<TopicName>,
+    /// The outcomes of the epochs that have ended.
+    pub history: History,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
     /// The state.
     pub state: TransactionState,
     /// The partitions of the transaction. Empty in `Empty` and `Complete*`.
     pub partitions: TransactionPartitions,
+    /// The ids of the transaction's topics, as far as the leaders have told them. In `Complete*` those of the
+    /// last transaction.
+    pub topic_ids: TopicIds,
     /// The newest metadata in which a partition's leader found the partition. Only newer metadata can show
     /// that a topic was deleted.
     pub metadata_version: MetadataVersion,
@@ -158,6 +183,9 @@ impl TransactionMetadata {
             last: ProducerIdentity::NONE,
             change: EpochChange::TakenOver,
             earlier: None,
+            recreated: None,
+            history: History::default(),
+            topic_ids: TopicIds::new(),
             timeout_ms,
             state: TransactionState::Empty,
             partitions: TransactionPartitions::new(),
@@ -186,6 +214,47 @@ impl TransactionMetadata {
             return Some(outcome.into());
         }
         (epoch < who.epoch && who.epoch < self.last.epoch).then_some(self.change)
+    }
+
+    /// How the transaction of `who` has ended. `None` if it has not ended, or if that is not known any more.
+    pub fn outcome_of(&self, who: ProducerIdentity) -> Option<Outcome> {
+        if let Some(change) = self.end_of(who) {
+            return Some(change.outcome());
+        }
+        let has_ended = who.id != self.producer.id || who.epoch < self.producer.epoch;
+        self.history.outcome_of(who).filter(|_| has_ended)
+    }
+
+    /// The producer ids whose transactions this state may know. Some appear several times.
+    pub fn producer_ids(&self) -> impl Iterator<Item = ProducerId> {
+        let earlier = self.history.runs().iter().map(|(first, _)| first.id);
+        [self.producer.id, self.next_producer_id, self.last.id].into_iter().chain(earlier)
+    }
+
+    /// The first of `topics` whose id is not the one that this state has for its name.
+    pub fn other_topic<'a>(&self, topics: &'a TopicIds) -> Option<&'a TopicName> {
+        let is_other =
+            |(name, id): &(&TopicName, &TopicId)| self.topic_ids.get(*name).is_some_and(|known| known != *id);
+        topics.iter().find(is_other).map(|(name, _)| name)
+    }
+
+    /// The state after the open transaction of `who` is aborted because one of its topics has another id in
+    /// `topics`. Its records in the deleted topic are gone, so the others must not count.
+    pub fn abort_if_recreated(
+        &self,
+        who: ProducerIdentity,
+        topics: &TopicIds,
+        now: Timestamp,
+    ) -> Option<TransactionMetadata> {
+        if self.state != TransactionState::Ongoing || self.producer != who {
+            return None;
+        }
+        let is_other = |name: &&TopicName| {
+            topics.get(*name).zip(self.topic_ids.get(*name)).is_some_and(|(now, joined)| now != joined)
+        };
+        let recreated = Some(self.partitions.keys().find(is_other)?.clone());
+        let next = self.decide(Outcome::Abort, EpochChange::TopicRecreated, ProducerId::NONE, now);
+        Some(TransactionMetadata { recreated, ..next })
     }
 
     /// The number of partitions in the transaction.
@@ -232,14 +301,15 @@ impl TransactionMetadata {
             Outcome::Commit => TransactionState::PrepareCommit,
             Outcome::Abort => TransactionState::PrepareAbort,
         };
-        let is_by_server = matches!(change, EpochChange::TimedOut | EpochChange::AbortedByOperator);
         let earlier = match self.change {
             EpochChange::Committed => Some((self.last.epoch, Outcome::Commit)),
             EpochChange::Aborted => Some((self.last.epoch, Outcome::Abort)),
             _ => self.earlier,
         };
         TransactionMetadata {
-            earlier: earlier.filter(|_| is_by_server && self.last.id == id),
+            earlier: earlier.filter(|_| change.is_by_server() && self.last.id == id),
+            recreated: None,
+            history: self.history.with(self.producer, outcome),
             producer: ProducerIdentity { id, epoch: ProducerEpoch(epoch.get().saturating_add(1)) },
             next_producer_id: if epoch >= LAST_PRODUCER_EPOCH { fresh } else { ProducerId::NONE },
             last: self.producer,
@@ -287,7 +357,19 @@ impl TransactionMetadata {
         } else {
             ProducerIdentity { id, epoch: ProducerEpoch(epoch.get().saturating_add(1)) }
         };
-        let (last, earlier) = (self.producer, None);
-        TransactionMetadata { producer, last, earlier, change, state, updated_at: now, ..self.clone() }
+        let (last, earlier, recreated) = (self.producer, None, None);
+        let outcome = change.outcome();
+        let history = self.history.with(last, outcome);
+        TransactionMetadata {
+            producer,
+            last,
+            earlier,
+            recreated,
+            history,
+            change,
+            state,
+            updated_at: now,
+            ..self.clone()
+        }
     }
 }

@@ -248,6 +248,12 @@ pub fn all(name: &str) -> Vec<Call> {
         ),
         call(
             "TransactionService",
+            "ResolveTransaction",
+            &[(Alter, Cluster)],
+            v1::ResolveTransactionRequest::default(),
+        ),
+        call(
+            "TransactionService",
             "DescribeProducers",
             &[(Read, Topic)],
             v1::DescribeProducersRequest {

@@ -221,6 +221,7 @@ impl FakeCoordinator {
         let wanted = Join {
             who: identity(call.producer_id, call.producer_epoch),
             partitions,
+            topic_ids: Default::default(),
             metadata_version: MetadataVersion(call.metadata_version),
         };
         let rule = |known: Option<&TransactionMetadata>| join(known, &wanted, MAX_PARTITIONS_BYTES, now());

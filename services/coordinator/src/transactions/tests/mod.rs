@@ -180,7 +180,12 @@ pub(super) fn identity(reply: &Reply) -> ProducerIdentity {
 pub(super) fn join(who: ProducerIdentity, partition: i32) -> IdCall {
     let at = at(partition);
     let partitions = [(at.topic, [at.partition].into())].into();
-    IdCall::Join(Join { who, partitions, metadata_version: MetadataVersion(5) })
+    IdCall::Join(Join {
+        who,
+        partitions,
+        topic_ids: Default::default(),
+        metadata_version: MetadataVersion(5),
+    })
 }
 
 pub(super) fn end(who: ProducerIdentity, outcome: Outcome) -> IdCall {
@@ -369,7 +374,7 @@ fn a_full_shard_refuses_more() {
     server.mark_all();
     assert!(server.answer(held).unwrap().is_ok());
 
-    let mut server = Server::with(TransactionConfig { max_partition_bytes: 20, ..Default::default() });
+    let mut server = Server::with(TransactionConfig { max_partition_bytes: 39, ..Default::default() });
     let a = server.init("a");
     server.join("a", a, 0).unwrap();
     let many = join(a, 1);

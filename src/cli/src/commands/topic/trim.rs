@@ -8,7 +8,7 @@ use crate::output::{print_json, print_line};
 use crate::time::now;
 use serde_json::{Value, json};
 use thalweg_client::{Admin, Start};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_core::{ErrorCode, Offset, PartitionId};
 
 /// Runs the command.
 pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), CliError> {
@@ -32,7 +32,7 @@ pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), C
             );
         }
     }
-    let mut trimmed = Vec::new();
+    let mut cuts = Vec::new();
     for partition in partitions {
         let partition = PartitionId(partition);
         let before = match (args.offset, args.time) {
@@ -43,7 +43,21 @@ pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), C
             }
             (None, None) => Offset::NONE,
         };
-        let start = admin.delete_records(name, partition, before).await.map_err(refuse)?;
+        cuts.push((partition, before));
+    }
+    if !args.force {
+        check_transactions(admin, name, &cuts).await?;
+    }
+    let mut trimmed = Vec::new();
+    for (partition, before) in cuts {
+        let start = match args.force {
+            true => admin.force_delete_records(name, partition, before).await,
+            false => admin.delete_records(name, partition, before).await,
+        };
+        let start = start.map_err(|error| match error.code() {
+            Some(ErrorCode::InvalidTransactionState) => CliError::failed(error).with_hint(hint(name)),
+            _ => refuse(error),
+        })?;
         if global.output == OutputFormat::Text {
             print_line(&format!("{name}-{partition} begins at offset {start}"))?;
         }
@@ -53,4 +67,30 @@ pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), C
         OutputFormat::Text => Ok(()),
         OutputFormat::Json => print_json(&Value::Array(trimmed)),
     }
+}
+
+/// Checks all partitions for open transactions before anything is deleted. The leaders check again.
+async fn check_transactions(
+    admin: &Admin,
+    name: &str,
+    cuts: &[(PartitionId, Offset)],
+) -> Result<(), CliError> {
+    let all: Vec<_> = cuts.iter().map(|(partition, _)| (name.to_owned(), *partition)).collect();
+    // A partition that cannot be asked fails when it is trimmed.
+    for known in admin.partition_offsets(&all).await.unwrap_or_default() {
+        let (at, open) = (known.partition, known.last_stable_offset);
+        let is_cut = |(partition, before): &(PartitionId, Offset)| {
+            *partition == at && (*before == Offset::NONE || *before > open)
+        };
+        if open < known.high_watermark && cuts.iter().any(is_cut) {
+            let message =
+                format!("a transaction is open in {name}-{at} since offset {open}, and would lose records");
+            return Err(CliError::failed(message).with_hint(hint(name)));
+        }
+    }
+    Ok(())
+}
+
+fn hint(name: &str) -> String {
+    format!("wait for its end, or add --force; see it with: thalweg transaction list --topic {name}")
 }

@@ -24,7 +24,12 @@ pub(super) fn partitions(topic: &str, partitions: &[i32]) -> TransactionPartitio
 }
 
 pub(super) fn joining(who: ProducerIdentity, partition: i32) -> Join {
-    Join { who, partitions: partitions("t", &[partition]), metadata_version: MetadataVersion(5) }
+    Join {
+        who,
+        partitions: partitions("t", &[partition]),
+        topic_ids: TopicIds::new(),
+        metadata_version: MetadataVersion(5),
+    }
 }
 
 /// One transactional id. Each call brings its own producer id.

@@ -1,0 +1,123 @@
+//! Finds the outcome of transactions that stay open in the partitions that this broker leads.
+//!
+//! A coordinator sends each marker until the partition has it, or does not exist. The marker can still be
+//! missing later: after an unclean election, or in a topic that was set aside and restored. The coordinator's own
+//! record can get lost too. So a leader asks about each transaction that it sees open twice in a row:
+//!
+//! | the coordinators say | the leader |
+//! |---|---|
+//! | it has ended | writes the marker |
+//! | it is open, without this partition | joins it, so that the marker will come |
+//! | nothing | reports a problem, until an operator resolves the transaction |
+
+use super::check;
+use super::join::{Transaction, join};
+use super::open::{self, MAX_ASKED, Open};
+use crate::coordinator::Caller;
+use crate::node::Node;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::TopicPartition;
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::transaction::ProducerIdentity;
+use thalweg_partition::problems::ProblemKind;
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1 as internal;
+use tokio::time::Instant;
+
+/// How long one step waits for coordinators or replicas. The next round tries again.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most transactions that are reported as problems. The others follow when these are resolved.
+const MAX_REPORTED: usize = 100;
+
+/// Looks at the open transactions again and again, until the shutdown.
+pub async fn watch(node: Arc<Node>) {
+    let work = async {
+        let mut before = BTreeSet::new();
+        loop {
+            tokio::time::sleep(node.config.intervals.transaction_check).await;
+            let (open, failed) = open::list(&node, &step()).await;
+            let open: BTreeSet<Open> = open.into_iter().collect();
+            let old: Vec<&Open> = open.intersection(&before).collect();
+            settle(&node, &old, failed.is_none()).await;
+            before = open;
+        }
+    };
+    tokio::select! {
+        () = work => {}
+        () = node.engine.shutdown.triggered() => {}
+    }
+}
+
+fn step() -> Caller {
+    Caller::of_broker(Instant::now() + STEP_TIMEOUT)
+}
+
+/// Asks about the transactions, and acts on the answers. `are_all` is false if others may be open too.
+async fn settle(node: &Node, open: &[&Open], are_all: bool) {
+    let mut unknown: BTreeMap<ProducerIdentity, Vec<&TopicPartition>> = BTreeMap::new();
+    let mut unanswered = BTreeSet::new();
+    for part in open.chunks(MAX_ASKED) {
+        let asked = part.iter().map(|open| (open.who, &open.at)).collect::<Vec<_>>();
+        let (known, failed) = open::ask(node, &step(), asked.into_iter()).await;
+        let mut steps = Vec::new();
+        for (open, found) in part.iter().zip(known) {
+            match found {
+                Some(found) => steps.push(apply(node, open, found)),
+                None if failed.is_some() => _ = unanswered.insert(subject(open.who)),
+                None => unknown.entry(open.who).or_default().push(&open.at),
+            }
+        }
+        for error in join_all(steps).await.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "an open transaction could not be ended yet");
+        }
+    }
+    let mut stays = unanswered;
+    for (who, partitions) in unknown.into_iter().take(MAX_REPORTED) {
+        report(node, who, &partitions);
+        stays.insert(subject(who));
+    }
+    if are_all {
+        node.engine.problems.clear_except(ProblemKind::UnknownOutcome, |subject| stays.contains(subject));
+    }
+}
+
+/// Acts on what a coordinator knows of a transaction.
+async fn apply(node: &Node, open: &Open, found: internal::FoundOutcome) -> Result<(), ApiError> {
+    let Open { who, at, .. } = open;
+    if let Ok(outcome) = check::outcome(found.outcome)
+        && !planted(Bug::LostMarkerStays)
+    {
+        open::end(node, &step(), open, outcome).await?;
+        tracing::info!(id = found.transactional_id, producer = %who, partition = %at, ?outcome, "wrote a missing marker");
+    } else if found.must_join && !planted(Bug::WriteWithoutJoining) {
+        let id = check::transactional_id(&found.transactional_id, "transactional_id")?;
+        let transaction = Transaction { id, producer_id: who.id, producer_epoch: who.epoch };
+        join(node, &step(), &transaction, [(at.topic.as_str(), at.partition.get())]).await?;
+    }
+    Ok(())
+}
+
+/// The subject of the problem of a transaction.
+pub(super) fn subject(who: ProducerIdentity) -> String {
+    who.to_string()
+}
+
+fn report(node: &Node, who: ProducerIdentity, partitions: &[&TopicPartition]) {
+    let mut named = partitions.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if partitions.len() > 3 {
+        named += &format!(" and {} more partitions", partitions.len() - 3);
+    }
+    let message = format!(
+        "the transaction of {who} is open in {named}, and no coordinator knows its outcome; readers of committed records \
+         wait for it"
+    );
+    let remedy = format!(
+        "thalweg transaction resolve --producer-id {} --producer-epoch {} --outcome commit, or --outcome abort \
+         (docs/runbooks/hanging-transactions.md)",
+        who.id, who.epoch
+    );
+    node.engine.problems.set(ProblemKind::UnknownOutcome, &subject(who), message, remedy);
+}

@@ -1,0 +1,104 @@
+//! ResolveTransaction: an operator decides about a transaction whose outcome no coordinator knows.
+
+use super::{check, open, outcomes, shards};
+use crate::coordinator::Caller;
+use crate::node::Node;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use thalweg_core::transaction::{Outcome, ProducerIdentity};
+use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_partition::problems::ProblemKind;
+use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
+use thalweg_proto::{ApiError, v1};
+
+/// Ends the transaction on all brokers that are alive. After an error it may have ended on some, and the call can
+/// be repeated.
+pub async fn everywhere(
+    node: &Node,
+    caller: &Caller,
+    request: v1::ResolveTransactionRequest,
+) -> Result<v1::ResolveTransactionResponse, ApiError> {
+    let (who, outcome) = parse(request)?;
+    check_unknown(node, caller, who, outcome).await?;
+    let is_other = |id: &BrokerId| *id != node.config.node_id;
+    let image = node.engine.metadata.snapshot();
+    let others = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).filter(is_other);
+    let ask = |id| async move {
+        let call = |channel, request| async move {
+            TransactionServiceClient::new(channel).resolve_transaction(request).await
+        };
+        node.peers.call(id, caller.until(), request, call).await.map_err(|failure| failure.into_error())
+    };
+    let asked: Vec<_> = others.map(ask).collect();
+    let (own, answers) = tokio::join!(here(node, caller, request), join_all(asked));
+    let mut ended = Vec::new();
+    for answer in answers.into_iter().chain([own]) {
+        for topic in answer?.partitions {
+            ended.extend(topic.partitions.iter().map(|partition| (topic.topic.clone(), *partition)));
+        }
+    }
+    Ok(response(ended))
+}
+
+/// Ends the transaction in the partitions that this broker leads.
+pub async fn here(
+    node: &Node,
+    caller: &Caller,
+    request: v1::ResolveTransactionRequest,
+) -> Result<v1::ResolveTransactionResponse, ApiError> {
+    let (who, outcome) = parse(request)?;
+    let (mut found, failed) = open::list(node, caller).await;
+    if let Some(error) = failed {
+        return Err(error);
+    }
+    found.retain(|open| open.who == who);
+    let ends: Vec<_> = found.iter().map(|open| open::end(node, caller, open, outcome)).collect();
+    join_all(ends).await.into_iter().collect::<Result<(), _>>()?;
+    node.engine.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
+    Ok(response(found.iter().map(|open| (open.at.topic.to_string(), open.at.partition.get())).collect()))
+}
+
+fn parse(request: v1::ResolveTransactionRequest) -> Result<(ProducerIdentity, Outcome), ApiError> {
+    let (id, epoch) = check::producer(request.producer_id, request.producer_epoch)?;
+    Ok((ProducerIdentity { id, epoch }, check::outcome(request.outcome)?))
+}
+
+/// Checks that no coordinator contradicts the outcome, now or later.
+async fn check_unknown(
+    node: &Node,
+    caller: &Caller,
+    who: ProducerIdentity,
+    outcome: Outcome,
+) -> Result<(), ApiError> {
+    // The partition does not matter here.
+    let Some(any) = shards::all(node).into_iter().next() else { return Ok(()) };
+    let (mut known, failed) = open::ask(node, caller, [(who, &any)].into_iter()).await;
+    let Some(found) = known.pop().flatten() else { return failed.map_or(Ok(()), Err) };
+    let id = &found.transactional_id;
+    let message = match check::outcome(found.outcome) {
+        Ok(known) if known == outcome => return Ok(()),
+        Ok(Outcome::Commit) => {
+            format!("the transaction of {id} is committed, and its partitions learn that by themselves")
+        }
+        Ok(Outcome::Abort) => {
+            format!("the transaction of {id} is aborted, and its partitions learn that by themselves")
+        }
+        Err(_) => format!(
+            "the transaction belongs to {id}, whose coordinator will end it; to abort it now, name that id"
+        ),
+    };
+    Err(ApiError::new(ErrorCode::InvalidTransactionState, message))
+}
+
+fn response(ended: Vec<(String, i32)>) -> v1::ResolveTransactionResponse {
+    let mut topics: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+    for (topic, partition) in ended {
+        topics.entry(topic).or_default().insert(partition);
+    }
+    let topic = |(topic, partitions): (String, BTreeSet<i32>)| v1::TopicPartitions {
+        topic,
+        partitions: partitions.into_iter().collect(),
+        ..Default::default()
+    };
+    v1::ResolveTransactionResponse { partitions: topics.into_iter().map(topic).collect() }
+}

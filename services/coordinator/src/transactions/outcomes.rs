@@ -1,0 +1,57 @@
+//! Tells the leaders of partitions what has become of transactions that are still open there. A marker can get
+//! lost, for example in an unclean election, or while its topic is set aside.
+
+use super::{AfterWrite, TransactionShard};
+use crate::shard::{CallId, Now, WriteId};
+use std::collections::{BTreeMap, HashSet};
+use thalweg_core::transaction::{Outcome, ProducerIdentity, TransactionalId};
+use thalweg_core::{ProducerId, TopicPartition};
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::v1;
+
+impl TransactionShard {
+    /// Answers for those of the transactions that this shard knows, as soon as their states are durable.
+    pub(super) fn find_outcomes(
+        &mut self,
+        call: CallId,
+        open: &[(ProducerIdentity, TopicPartition)],
+        now: Now,
+    ) {
+        let owners = self.owners_of(&open.iter().map(|(who, _)| who.id).collect());
+        let (mut found, mut after) = (Vec::new(), WriteId(0));
+        for (index, (who, at)) in (0..).zip(open) {
+            let Some(id) = owners.get(&who.id) else { continue };
+            self.assume_begun(id, Some(*who), now);
+            let Some(entry) = self.ids.get(id) else { continue };
+            let Some(state) = &entry.state else { continue };
+            let outcome = match state.outcome_of(*who) {
+                Some(Outcome::Commit) => v1::TransactionOutcome::Commit,
+                Some(Outcome::Abort) => v1::TransactionOutcome::Abort,
+                None if state.current() == Some(*who) => v1::TransactionOutcome::Unspecified,
+                None => continue,
+            };
+            let has_joined =
+                state.partitions.get(&at.topic).is_some_and(|joined| joined.contains(&at.partition));
+            let must_join = outcome == v1::TransactionOutcome::Unspecified && !has_joined;
+            found.push(internal::FoundOutcome {
+                index,
+                transactional_id: id.to_string(),
+                outcome: outcome.into(),
+                must_join,
+            });
+            after = after.max(entry.last_write);
+        }
+        let reply = Reply::FindOutcomes(internal::FindOutcomesReply { found });
+        self.after(after, AfterWrite::Reply(call, Ok(reply)), now);
+    }
+
+    /// The transactional ids that have or had these producer ids.
+    fn owners_of(&self, wanted: &HashSet<ProducerId>) -> BTreeMap<ProducerId, TransactionalId> {
+        let states = self.ids.iter().filter_map(|(id, entry)| Some((id, entry.state.as_ref()?)));
+        let all = states.flat_map(|(id, state)| state.producer_ids().map(move |producer| (producer, id)));
+        all.filter(|(producer, _)| wanted.contains(producer))
+            .map(|(producer, id)| (producer, id.clone()))
+            .collect()
+    }
+}
