@@ -25,6 +25,10 @@ pub struct TransactionalProducerConfig {
     /// How long a transaction may be open before the server aborts it (`transaction.timeout.ms`). Default 60
     /// s. The coordinators set the maximum, by default 15 min.
     pub timeout: Duration,
+    /// After this time without a transaction, [`begin`](super::TransactionalProducer::begin) first renews the
+    /// id with one call. The coordinators forget an unused id, by default after 7 days, so this time must be
+    /// shorter. Default 60 s.
+    pub renew_after: Duration,
     /// How records are sent. [`acks`](ProducerConfig::acks) must be `All`, and
     /// [`enable_idempotence`](ProducerConfig::enable_idempotence) true.
     /// [`max_block`](ProducerConfig::max_block) also limits each call that begins or ends a transaction or
@@ -36,6 +40,7 @@ pub struct TransactionalProducerConfig {
 crate::setters::setters!(TransactionalProducerConfig {
     text id,
     timeout: Duration,
+    renew_after: Duration,
     producer: ProducerConfig,
 });
 
@@ -45,6 +50,7 @@ impl TransactionalProducerConfig {
         TransactionalProducerConfig {
             id: id.into(),
             timeout: Duration::from_secs(60),
+            renew_after: Duration::from_secs(60),
             producer: ProducerConfig::default(),
         }
     }

@@ -117,12 +117,12 @@ impl Coordinator {
             Some(ErrorCode::InvalidTransactionState) if maybe_committed => {
                 (true, self.end(identity, Outcome::Commit).await?)
             }
-            // The server has aborted the transaction itself.
-            Some(ErrorCode::TransactionTimedOut | ErrorCode::TransactionAborted) => {
-                (false, self.init_producer(Some(identity)).await?)
-            }
-            // Nobody can have taken over an id that does not exist.
-            Some(ErrorCode::UnknownTransactionalId) => (false, self.init_producer(None).await?),
+            // The server has aborted the transaction itself, or the id has expired.
+            Some(
+                ErrorCode::TransactionTimedOut
+                | ErrorCode::TransactionAborted
+                | ErrorCode::UnknownTransactionalId,
+            ) => (false, self.init_producer(Some(identity)).await?),
             Some(ErrorCode::ProducerFenced) => {
                 let committed = match written.filter(|_| maybe_committed) {
                     Some((at, offset)) => self.is_readable(at, *offset).await?,

@@ -27,10 +27,12 @@ use background::BackgroundCommit;
 use coordinator::{Coordinator, End};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_core::{PartitionId, TopicName, TopicPartition};
+use std::time::Duration;
+use thalweg_core::{ErrorCode, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 /// Sends records in transactions. Made by [`Client::transactional_producer`].
 ///
@@ -103,6 +105,9 @@ pub struct TransactionalProducer {
     /// ignores a delayed commit.
     life: u64,
     commits_sent: u64,
+    /// When the coordinator is last known to have used the id, and after which time `begin` renews the id.
+    used_at: Instant,
+    renew_after: Duration,
 }
 
 /// An open transaction of a [`TransactionalProducer`].
@@ -152,7 +157,7 @@ impl TransactionalProducer {
         config: TransactionalProducerConfig,
     ) -> Result<TransactionalProducer, TransactionError> {
         config.check().map_err(ClientError::from)?;
-        let TransactionalProducerConfig { id, timeout, producer } = config;
+        let TransactionalProducerConfig { id, timeout, renew_after, producer } = config;
         let (id, limit): (Arc<str>, _) = (id.into(), producer.max_block);
         let coordinator = Coordinator { client: client.clone(), id: Arc::clone(&id), timeout, limit };
         let identity = coordinator.init_producer(None).await?;
@@ -167,14 +172,20 @@ impl TransactionalProducer {
             last_commit: None,
             life,
             commits_sent: 0,
+            used_at: Instant::now(),
+            renew_after,
         })
     }
 
     /// Begins a transaction. If the previous one was dropped, first waits until it is aborted.
     ///
     /// The servers learn about the transaction with its first record or offset, and its timeout begins then.
+    /// After a [quiet time](TransactionalProducerConfig::renew_after), this call first renews the id.
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
-        let identity = self.end_last_and_report().await?.ok_or_else(|| self.coordinator.fenced())?;
+        let mut identity = self.end_last_and_report().await?.ok_or_else(|| self.coordinator.fenced())?;
+        if self.used_at.elapsed() >= self.renew_after {
+            identity = self.renew(identity).await?;
+        }
         let outcomes = self.producer.begin_transaction(identity);
         let open = Open::new(identity, outcomes);
         // In case the application leaks the transaction.
@@ -192,6 +203,22 @@ impl TransactionalProducer {
     /// The name of the producer.
     pub fn transactional_id(&self) -> &str {
         &self.coordinator.id
+    }
+
+    /// Gets the next identity between two transactions, which creates the id again if it has expired. The
+    /// call names the current identity, so it never replaces a successor.
+    async fn renew(&mut self, current: Identity) -> Result<Identity, TransactionError> {
+        match self.coordinator.init_producer(Some(current)).await {
+            Ok(identity) => {
+                self.used_at = Instant::now();
+                Ok(identity)
+            }
+            Err(error) if error.code() == Some(ErrorCode::ProducerFenced) => {
+                self.next = Next::Fenced;
+                Err(self.coordinator.fenced())
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Like [`end_last`](Self::end_last), but first reports a commit in the background that has failed or is
@@ -442,6 +469,10 @@ impl<'a> Transaction<'a> {
     fn end(&mut self, end: End) {
         if end.committed {
             self.open.offsets.iter().for_each(SentOffsets::committed);
+        }
+        // The servers do not see an empty transaction.
+        if self.is_used.load(Ordering::Relaxed) {
+            self.owner.used_at = Instant::now();
         }
         self.ended = Some(end.committed);
         self.owner.next = end.into();

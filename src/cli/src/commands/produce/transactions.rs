@@ -15,6 +15,10 @@ use thalweg_client::{
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+/// After this time without input, the id is renewed before the next transaction. It is short, because the
+/// command does not know when the coordinators let an id expire.
+const RENEW_AFTER: Duration = Duration::from_secs(1);
+
 /// What is committed so far.
 #[derive(Default)]
 struct Committed {
@@ -33,7 +37,8 @@ pub(super) async fn run(
     let timeout = Duration::from_millis(sending.args.transaction_timeout_ms);
     // A call that begins or ends a transaction may take as long as a record.
     let config = ProducerConfig { max_block: config.delivery_timeout, ..config };
-    let config = TransactionalProducerConfig::new(id).timeout(timeout).producer(config);
+    let config =
+        TransactionalProducerConfig::new(id).timeout(timeout).renew_after(RENEW_AFTER).producer(config);
     let producer = warn_without_leader(client, client.transactional_producer(config)).await;
     let mut producer = producer.map_err(|error| refused(sending, &error))?;
     let mut committed = Committed::default();
