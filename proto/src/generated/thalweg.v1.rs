@@ -4093,7 +4093,8 @@ pub struct TailRequest {
     /// The stream ends after this many records; 0: no limit.
     #[prost(uint64, tag = "6")]
     pub max_records: u64,
-    /// Whether the stream ends at the high watermark that the partitions had when the call began.
+    /// Whether the stream ends at the high watermark that the partitions had when the call began. With
+    /// read_committed, the stream waits for the end of transactions that were open then.
     #[prost(bool, tag = "7")]
     pub until_end: bool,
     /// Which records are returned. Default: read_uncommitted.
@@ -5318,6 +5319,12 @@ pub struct ListReassignmentsRequest {
     /// The topics to list; empty: all topics.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The topic of the previous page's last entry; empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after_topic: ::prost::alloc::string::String,
+    /// The partition of the previous page's last entry.
+    #[prost(int32, tag = "3")]
+    pub after_partition: i32,
 }
 /// The reassignments in progress, ordered by topic and partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5325,6 +5332,9 @@ pub struct ListReassignmentsResponse {
     /// The reassignments. At most 10,000.
     #[prost(message, repeated, tag = "1")]
     pub reassignments: ::prost::alloc::vec::Vec<Reassignment>,
+    /// Whether the list has reached its limit, so that a next page may have more.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
 }
 /// The reassignment of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8503,8 +8513,8 @@ pub struct TopicPartitions {
 /// One message from the client of a Subscribe.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeRequest {
-    /// How many `records` events of this stream the client has handled, including events with errors. Once a
-    /// client has sent this field, only this field decides which records count as handled.
+    /// How many `records` events of this stream the client has handled, including events with errors or without
+    /// records. Once a client has sent this field, only this field decides which records count as handled.
     #[prost(uint64, optional, tag = "10")]
     pub dealt_with: ::core::option::Option<u64>,
     /// The command.
@@ -8648,7 +8658,8 @@ pub mod subscribe_response {
         /// them.
         #[prost(message, tag = "4")]
         Lost(super::SubscribeLost),
-        /// Records of one partition, or the reason why it cannot be read.
+        /// Records of one partition, or the reason why it cannot be read. Without automatic commits, an event
+        /// without records says that the member has passed markers or aborted records. Commit as usual.
         #[prost(message, tag = "5")]
         Records(super::PartitionData),
         /// The result of a commit.
@@ -8812,7 +8823,9 @@ pub struct PollRequest {
 /// The result of a poll.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PollResponse {
-    /// Records of each partition, or the reason why a partition cannot be read.
+    /// Records of each partition, or the reason why a partition cannot be read. Without automatic commits, a
+    /// partition also has an entry if the member has only passed markers or aborted records. That entry has no
+    /// records. Commit as usual, so that the group's lag reaches 0.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionData>,
     /// The cursor for the next poll and for CommitOffsets.
@@ -9079,6 +9092,10 @@ pub struct ListGroupsRequest {
     /// Only list groups in these states; empty: all groups.
     #[prost(enumeration = "GroupState", repeated, tag = "1")]
     pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Whether to answer although the coordinators cannot serve shards whose partitions have no leader. The
+    /// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
+    #[prost(bool, tag = "2")]
+    pub allow_partial: bool,
 }
 /// The groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9086,6 +9103,9 @@ pub struct ListGroupsResponse {
     /// The groups, ordered by id.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
+    /// With allow_partial: the partitions of __consumer_offsets whose groups are missing.
+    #[prost(int32, repeated, tag = "2")]
+    pub missing_shards: ::prost::alloc::vec::Vec<i32>,
 }
 /// An entry in the list of groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9186,6 +9206,9 @@ pub struct GroupMember {
     /// The partitions that the member gets in the target assignment.
     #[prost(message, repeated, tag = "8")]
     pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Whether `subscription` is shortened.
+    #[prost(bool, tag = "9")]
+    pub subscription_truncated: bool,
 }
 /// The state of a group in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9267,7 +9290,8 @@ pub mod reset_offsets_request {
     /// The new offset. An offset outside the log is moved to the nearest end of the log.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum To {
-        /// The first offset that still exists, the end of the log, or the offset for a timestamp.
+        /// The first offset that still exists, the end of the log, or the offset for a timestamp. The new offset
+        /// is never after the first record of an open transaction.
         #[prost(message, tag = "3")]
         Position(super::ListOffsetsPartition),
         /// This offset.
@@ -9303,6 +9327,10 @@ pub struct ResetResult {
     /// Why the offset was not changed.
     #[prost(message, optional, tag = "5")]
     pub error: ::core::option::Option<Error>,
+    /// The first offset of an open transaction that begins before the requested offset. With `position`, the new
+    /// offset is this one. With `offset` and `shift_by`, the group skips the transaction's first records.
+    #[prost(int64, optional, tag = "6")]
+    pub open_transaction_offset: ::core::option::Option<i64>,
 }
 /// The start offset of a partition that has no committed offset, or whose committed offset is after the end of
 /// the log. If records were deleted before the group read them, the group continues at the first remaining
@@ -10673,13 +10701,26 @@ pub struct ListTransactionsRequest {
     /// Only transactions that have been open for at least this time, in milliseconds. 0: all ids.
     #[prost(uint64, tag = "2")]
     pub min_duration_ms: u64,
+    /// The next_page_token of the previous page; empty for the first page.
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Whether to answer although the coordinators cannot serve shards whose partitions have no leader. The
+    /// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
+    #[prost(bool, tag = "4")]
+    pub allow_partial: bool,
 }
-/// The transactional ids, ordered by id.
+/// One page of transactional ids, ordered by id.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTransactionsResponse {
     /// The ids. At most 10,000 for each coordinator.
     #[prost(message, repeated, tag = "1")]
     pub transactions: ::prost::alloc::vec::Vec<TransactionListing>,
+    /// The page_token of the next page; empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// With allow_partial: the partitions of __transaction_state whose ids are missing.
+    #[prost(int32, repeated, tag = "3")]
+    pub missing_shards: ::prost::alloc::vec::Vec<i32>,
 }
 /// A transactional id in a list.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10802,6 +10843,10 @@ pub struct ProducersPartition {
     /// The partition.
     #[prost(int32, tag = "2")]
     pub partition: i32,
+    /// Only producers with this id or a higher one. To read all pages, start with 0. Absent: if there are too
+    /// many producers, those with an open transaction are preferred.
+    #[prost(int64, optional, tag = "3")]
+    pub from_producer_id: ::core::option::Option<i64>,
 }
 /// The producers, in the order of the request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10819,12 +10864,16 @@ pub struct PartitionProducers {
     /// The partition.
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// The producers, ordered by id. At most 10,000, those with an open transaction first.
+    /// The producers, ordered by id. At most 10,000, and 100,000 in the partitions of one leader.
     #[prost(message, repeated, tag = "3")]
     pub producers: ::prost::alloc::vec::Vec<ProducerState>,
     /// Why the partition cannot be described.
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<Error>,
+    /// Whether the list has reached a limit, so that producers may be missing. For the next page, set
+    /// from_producer_id above the last id of this page.
+    #[prost(bool, tag = "5")]
+    pub truncated: bool,
 }
 /// What a partition remembers of one producer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

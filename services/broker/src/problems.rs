@@ -7,7 +7,7 @@ use thalweg_proto::v1;
 /// The most problems that one answer lists.
 const MAX_LISTED: usize = 1_000;
 
-/// The problems of the broker `me`.
+/// The problems of the broker `me`. If there are too many, the last entry says how many are left out.
 pub fn to_proto(problems: &Problems, me: BrokerId) -> Vec<v1::Problem> {
     let convert = |problem: Problem| v1::Problem {
         kind: kind(problem.kind) as i32,
@@ -16,7 +16,14 @@ pub fn to_proto(problems: &Problems, me: BrokerId) -> Vec<v1::Problem> {
         message: problem.message,
         remedy: problem.remedy,
     };
-    problems.list(MAX_LISTED).into_iter().map(convert).collect()
+    let mut listed = problems.list(MAX_LISTED);
+    let all: u64 = ProblemKind::ALL.into_iter().map(|kind| problems.count(kind)).sum();
+    if let Some(last) = listed.get_mut(MAX_LISTED - 1).filter(|_| all > MAX_LISTED as u64) {
+        last.subject = "further problems".to_owned();
+        last.message = format!("{} further problems are not listed", all + 1 - MAX_LISTED as u64);
+        last.remedy = "solve the listed problems first, or read the broker's log, which names all".to_owned();
+    }
+    listed.into_iter().map(convert).collect()
 }
 
 fn kind(kind: ProblemKind) -> v1::ProblemKind {
@@ -41,5 +48,16 @@ mod tests {
             let Ok(kind) = v1::ProblemKind::try_from(number) else { continue };
             assert!(known.contains(&kind), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn a_cut_list_says_how_many_problems_it_lacks() {
+        let problems = Problems::default();
+        let add = |number: usize| problems.set(ProblemKind::DamagedData, &number.to_string(), "damaged", "");
+        let last = || to_proto(&problems, BrokerId(1)).remove(MAX_LISTED - 1).message;
+        (0..MAX_LISTED).for_each(add);
+        assert_eq!(last(), "damaged");
+        add(MAX_LISTED);
+        assert_eq!(last(), "2 further problems are not listed");
     }
 }

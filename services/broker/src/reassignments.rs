@@ -27,12 +27,12 @@ type Key = (String, i32);
 /// leaders report in time.
 pub async fn list(
     node: Arc<Node>,
-    topics: &[String],
+    request: &v1::ListReassignmentsRequest,
     until: Instant,
 ) -> Result<v1::ListReassignmentsResponse, ApiError> {
     let (mut listed, leaders) = {
         let image = node.engine.metadata.image();
-        let under_way = under_way(&image, topics)?;
+        let under_way = under_way(&image, request)?;
         let leaders: BTreeSet<BrokerId> = under_way.iter().map(|(_, _, state)| state.leader).collect();
         let listed: BTreeMap<Key, v1::Reassignment> =
             under_way.iter().map(|found| (key(found), described(&image, found))).collect();
@@ -40,8 +40,8 @@ pub async fn list(
     };
     let until = until.min(Instant::now() + PROGRESS_TIMEOUT);
     let asked = leaders.into_iter().filter(|leader| *leader != BrokerId::NONE).map(|leader| {
-        let (node, topics) = (Arc::clone(&node), topics.to_vec());
-        async move { (leader, progress(&node, leader, topics, until).await) }
+        let (node, request) = (Arc::clone(&node), request.clone());
+        async move { (leader, progress(&node, leader, request, until).await) }
     });
     let mut answers = stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS);
     while let Some((leader, answer)) = answers.next().await {
@@ -60,28 +60,31 @@ pub async fn list(
             }
         }
     }
-    Ok(v1::ListReassignmentsResponse { reassignments: listed.into_values().collect() })
+    let truncated = listed.len() == MAX_REASSIGNMENTS;
+    Ok(v1::ListReassignmentsResponse { reassignments: listed.into_values().collect(), truncated })
 }
 
 async fn progress(
     node: &Node,
     leader: BrokerId,
-    topics: Vec<String>,
+    request: v1::ListReassignmentsRequest,
     until: Instant,
 ) -> Result<v1::ListReassignmentsResponse, ApiError> {
     if leader == node.config.node_id {
-        return list_led_here(node, &topics);
+        return list_led_here(node, &request);
     }
-    let request = v1::ListReassignmentsRequest { topics };
     let call =
         |channel, request| async move { AdminServiceClient::new(channel).list_reassignments(request).await };
     node.peers.call(leader, until, request, call).await.map_err(|failure| failure.into_error())
 }
 
 /// Lists the reassignments of partitions that this broker leads, with their progress.
-pub fn list_led_here(node: &Node, topics: &[String]) -> Result<v1::ListReassignmentsResponse, ApiError> {
+pub fn list_led_here(
+    node: &Node,
+    request: &v1::ListReassignmentsRequest,
+) -> Result<v1::ListReassignmentsResponse, ApiError> {
     let image = node.engine.metadata.image();
-    let under_way = under_way(&image, topics)?;
+    let under_way = under_way(&image, request)?;
     let reassignments = under_way.iter().filter_map(|found| {
         let (topic, index, state) = found;
         match node.engine.replicas.find(topic.name.as_str(), *index) {
@@ -94,7 +97,10 @@ pub fn list_led_here(node: &Node, topics: &[String]) -> Result<v1::ListReassignm
             _ => None,
         }
     });
-    Ok(v1::ListReassignmentsResponse { reassignments: reassignments.collect() })
+    Ok(v1::ListReassignmentsResponse {
+        reassignments: reassignments.collect(),
+        truncated: under_way.len() == MAX_REASSIGNMENTS,
+    })
 }
 
 /// How many records the slowest broker of `adding` lacks. A broker that has not reported yet lacks all
@@ -112,8 +118,12 @@ fn lag(partition: &Partition, adding: &[BrokerId]) -> u64 {
 
 type Reassigning<'a> = (&'a TopicImage, PartitionId, &'a PartitionImage);
 
-/// The partitions that are being reassigned, in order of topic and partition.
-fn under_way<'a>(image: &'a MetadataImage, topics: &[String]) -> Result<Vec<Reassigning<'a>>, ApiError> {
+/// One page of the partitions that are being reassigned, in order of topic and partition.
+fn under_way<'a>(
+    image: &'a MetadataImage,
+    request: &v1::ListReassignmentsRequest,
+) -> Result<Vec<Reassigning<'a>>, ApiError> {
+    let (topics, after) = (&request.topics, (request.after_topic.as_str(), request.after_partition));
     if topics.len() > MAX_NAMES {
         return Err(ApiError::invalid("topics", format!("name at most {MAX_NAMES} topics")));
     }
@@ -123,7 +133,8 @@ fn under_way<'a>(image: &'a MetadataImage, topics: &[String]) -> Result<Vec<Reas
         topic.partitions().map(move |(index, state)| -> Reassigning<'a> { (topic, index, state) })
     });
     let moving = partitions.filter(|(_, _, state)| !state.adding.is_empty() || !state.removing.is_empty());
-    Ok(moving.take(MAX_REASSIGNMENTS).collect())
+    let page = moving.filter(|(topic, index, _)| (topic.name.as_str(), index.get()) > after);
+    Ok(page.take(MAX_REASSIGNMENTS).collect())
 }
 
 fn key((topic, index, _): &Reassigning<'_>) -> Key {

@@ -46,6 +46,17 @@ impl CliError {
         CliError { quiet, ..CliError::failed(format_args!("cannot write to standard output: {error}")) }
     }
 
+    /// Fails if a printed list lacks the entries of these partitions of an internal topic.
+    pub fn check_shards(topic: &str, missing: &[i32]) -> Result<(), CliError> {
+        if missing.is_empty() {
+            return Ok(());
+        }
+        let missing = crate::output::comma(missing);
+        let message =
+            format!("the list is incomplete: these partitions of {topic} have no leader: {missing}");
+        Err(CliError::failed(message).with_hint("see why: thalweg cluster health"))
+    }
+
     /// The answer is no, and the command has printed it. Exit code 1.
     pub fn quiet() -> CliError {
         CliError { message: String::new(), hint: None, exit: 1, quiet: true }

@@ -251,6 +251,59 @@ fn a_second_command_with_the_same_id_replaces_the_first() {
 }
 
 #[test]
+fn commands_say_what_an_open_transaction_changes() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    dev.cli(&["produce", "t"]).input("before\n").run().ok();
+    let told = |line: &str| dev.cli(&line.split(' ').collect::<Vec<_>>()).run().ok().stderr;
+    let export = "consume t --from-beginning --until-end -o json";
+    assert!(!told(export).contains("transaction"));
+    let bootstrap = dev.addr().to_string();
+    let args = ["produce", "t", "--transactional-id", "a", "-o", "json", "--bootstrap", &bootstrap];
+    let mut producer = RunningCommand::start(&args);
+    producer.write(b"open\n");
+    assert!(String::from_utf8(producer.line()).unwrap().starts_with(OPEN));
+    let held_back = "an open transaction holds back what follows offset 1 in t-0";
+    for (line, words) in [
+        (export, "add --isolation read_committed"),
+        ("consume t --from-beginning --isolation read_committed --until-end", held_back),
+        ("consume t --from-beginning --isolation read_committed --timeout-ms 200", held_back),
+        ("topic copy t copy", held_back),
+        ("group reset-offsets g --topic t --to-latest", "begins at offset 1 in t-0; the new offset is there"),
+        ("group reset-offsets g --topic t --to-offset 2", "from offset 2, the group misses a part of it"),
+    ] {
+        let told = told(line);
+        assert!(told.contains(words), "{line}: {told}");
+    }
+}
+
+#[test]
+fn a_member_that_stops_at_the_last_record_leaves_no_lag() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    dev.cli(&["produce", "t"]).input("last\n").run().ok();
+    let bootstrap = dev.addr().to_string();
+    let args = ["produce", "t", "--transactional-id", "a", "-o", "json", "--bootstrap", &bootstrap];
+    let mut producer = RunningCommand::start(&args);
+    // The aborted transaction is longer than one read.
+    for _ in 0..4 {
+        producer.write(format!("{}\n", "x".repeat(600_000)).as_bytes());
+        assert!(String::from_utf8(producer.line()).unwrap().starts_with(OPEN));
+    }
+    producer.signal(Signal::INT);
+    assert_eq!(producer.wait().code(), Some(1));
+    await_markers(&dev, "t");
+    // The command passes aborted records only for a limited time, so a slow machine may need another group.
+    let mut groups = (0..).map(|number| format!("g{number}"));
+    eventually("a group has no lag", || {
+        let group = groups.next()?;
+        let args = ["consume", "t", "--group", &group, "--from-beginning", "--isolation", "read_committed"];
+        assert_eq!(dev.cli(&args).args(["--max-records", "1"]).run().ok().text(), "last\n");
+        (json(&dev, &["group", "describe", &group])["lag"] == 0).then_some(())
+    });
+}
+
+#[test]
 fn wrong_usage_is_refused() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();

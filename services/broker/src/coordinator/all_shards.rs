@@ -9,27 +9,63 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_core::{CoordinatorId, ErrorCode};
+use std::time::Duration;
+use thalweg_core::{BrokerId, CoordinatorId, ErrorCode};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
+
+/// How long a partial list waits for shards whose partitions have no leader. A coordinator that has loaded
+/// such a shard answers at once. No other coordinator can load it.
+const LEADERLESS_WAIT: Duration = Duration::from_secs(2);
 
 /// Asks every coordinator about the shards of `topic` that it serves. `call` builds the call for some shards,
 /// and `items` takes the list out of its reply. The result has the items of all shards, in no order, or the
 /// call fails. If a shard moves meanwhile, its items can be there twice. Keep the charge as long as the
 /// items.
 ///
+/// With `allow_partial`, shards whose partitions have no leader may be missing. Their numbers are returned.
+///
 /// Errors: `COORDINATOR_NOT_AVAILABLE`, and those of the coordinators.
 pub async fn list<T>(
     node: &Node,
     caller: &Caller,
     topic: &str,
+    allow_partial: bool,
     call: impl Fn(Vec<i32>) -> Call,
     items: impl Fn(Reply) -> Result<Vec<T>, ApiError>,
+) -> Result<(Vec<T>, Vec<i32>, Charge), ApiError> {
+    let (mut led, mut leaderless) = (BTreeSet::new(), BTreeSet::new());
+    if allow_partial && let Some(topic) = node.engine.metadata.snapshot().topic(topic) {
+        for (shard, state) in topic.partitions() {
+            let shards = if state.leader == BrokerId::NONE { &mut leaderless } else { &mut led };
+            shards.insert(shard.get());
+        }
+    }
+    let first = (!leaderless.is_empty()).then_some(led);
+    let (mut found, mut charge) = list_shards(node, caller, topic, first, &call, &items).await?;
+    if !leaderless.is_empty() {
+        let (caller, shards) = (caller.within(LEADERLESS_WAIT), Some(leaderless.clone()));
+        if let Ok((more, bytes)) = list_shards(node, &caller, topic, shards, &call, &items).await {
+            found.extend(more);
+            charge.grow(bytes.bytes());
+            leaderless.clear();
+        }
+    }
+    Ok((found, leaderless.into_iter().collect(), charge))
+}
+
+/// The items of the shards in `open`, or of all shards.
+async fn list_shards<T>(
+    node: &Node,
+    caller: &Caller,
+    topic: &str,
+    mut open: Option<BTreeSet<i32>>,
+    call: &impl Fn(Vec<i32>) -> Call,
+    items: &impl Fn(Reply) -> Result<Vec<T>, ApiError>,
 ) -> Result<(Vec<T>, Charge), ApiError> {
     let until = caller.until();
     let mut retry = LeaderRetry::new(&node.engine, until);
-    let mut open: Option<BTreeSet<i32>> = None;
     let (mut found, mut charge) = (Vec::new(), node.answers.charge(0));
     loop {
         retry.begin_attempt();

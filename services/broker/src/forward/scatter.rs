@@ -10,13 +10,38 @@ use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_core::{BrokerId, Offset, Timestamp};
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
-/// Serves ListOffsets. Retries temporary errors until `until`.
+/// How long a listing of several partitions waits for those that have no leader.
+const LISTING_LEADER_WAIT: Duration = Duration::from_secs(3);
+
+/// Until when a listing that ends at `until` looks for leaders, and until when it waits for their answers.
+/// With several partitions, both limits are earlier: one partition must not use up the time of the call.
+pub fn listing_limits(partitions: usize, until: Instant) -> (Instant, Instant) {
+    if partitions <= 1 {
+        return (until, until);
+    }
+    let now = Instant::now();
+    let half = until.saturating_duration_since(now) / 2;
+    (now + half.min(LISTING_LEADER_WAIT), now + half)
+}
+
+/// Serves ListOffsets for a listing. Retries temporary errors within the [`listing_limits`].
+pub async fn list_available_offsets(
+    node: Arc<Node>,
+    request: v1::ListOffsetsRequest,
+    until: Instant,
+) -> Result<v1::ListOffsetsResponse, ApiError> {
+    let (leader_until, until) = listing_limits(request.partitions.len(), until);
+    list_offsets_with_leader_limit(node, request, leader_until, until).await
+}
+
+/// Looks up offsets. Retries temporary errors until `until`.
 pub async fn list_offsets(
     node: Arc<Node>,
     request: v1::ListOffsetsRequest,

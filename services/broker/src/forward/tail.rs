@@ -130,7 +130,11 @@ impl OffsetBounds<'_> {
                 "an offset is not negative; start at earliest or latest instead",
             ));
         }
-        let isolation = self.request.isolation_level;
+        // `until_end` covers every acknowledged record, so an open transaction must not lower the offsets.
+        let isolation = match self.request.until_end {
+            true => v1::IsolationLevel::ReadUncommitted as i32,
+            false => self.request.isolation_level,
+        };
         let ends = match start {
             v1::TailStart::Earliest if !self.request.until_end => vec![i64::MAX; self.partitions.len()],
             _ => self.offsets(v1::OffsetSpec::Latest, isolation).await?,

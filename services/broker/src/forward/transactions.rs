@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::leader_retry::LeaderRetry;
 use super::route::{Route, route};
-use super::scatter::{PartitionRequest, is_forwarded, local_failure, scatter};
+use super::scatter::{PartitionRequest, is_forwarded, listing_limits, local_failure, scatter};
 use crate::node::Node;
 use crate::transaction::partition::{self, MAX_PARTITIONS};
 use futures_util::future::FutureExt;
@@ -13,7 +13,7 @@ use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
-/// Serves DescribeProducers. Retries temporary errors until `until`.
+/// Serves DescribeProducers. Retries temporary errors within the [`listing_limits`].
 pub async fn describe_producers(
     node: Arc<Node>,
     request: v1::DescribeProducersRequest,
@@ -24,6 +24,7 @@ pub async fn describe_producers(
         return partition::describe_producers(&node, request);
     }
     let only_open_transactions = *only_open_transactions;
+    let (leader_until, until) = listing_limits(partitions.len(), until);
     let ask = |node: Arc<Node>, leader: Option<BrokerId>, partitions: Vec<v1::ProducersPartition>| {
         let routing = v1::Routing::LeaderOnly as i32;
         let request = v1::DescribeProducersRequest { partitions, only_open_transactions, routing };
@@ -41,7 +42,7 @@ pub async fn describe_producers(
         }
         .boxed()
     };
-    let partitions = scatter(&node, request.partitions, until, ask).await?;
+    let partitions = scatter(&node, request.partitions, leader_until, ask).await?;
     Ok(v1::DescribeProducersResponse { partitions })
 }
 
@@ -56,8 +57,8 @@ impl PartitionRequest for v1::ProducersPartition {
         v1::PartitionProducers {
             topic: self.topic.clone(),
             partition: self.partition,
-            producers: Vec::new(),
             error: Some(error.to_proto()),
+            ..Default::default()
         }
     }
 

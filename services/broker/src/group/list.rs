@@ -15,8 +15,8 @@ use tonic_prost::prost::Message;
 /// The most states that a ListGroups may name.
 const MAX_STATES: usize = 16;
 
-/// Serves ListGroups. The answer has the groups of all shards, or the call fails. Keep the charge as long as
-/// the answer.
+/// Serves ListGroups. Without `allow_partial`, the answer has the groups of all shards, or the call fails.
+/// Keep the charge as long as the answer.
 pub async fn list(
     node: &Node,
     caller: &Caller,
@@ -30,15 +30,16 @@ pub async fn list(
     let call = |shards| {
         Call::ListGroups(internal::ListShardGroupsRequest { shards, request: Some(request.clone()) })
     };
-    let listed = all_shards::list(node, caller, OFFSETS_TOPIC, call, |reply| match reply {
-        Reply::ListGroups(answer) => Ok(answer.groups),
-        _ => Err(unexpected_reply()),
-    });
-    let (mut groups, charge) = listed.await?;
+    let listed =
+        all_shards::list(node, caller, OFFSETS_TOPIC, request.allow_partial, call, |reply| match reply {
+            Reply::ListGroups(answer) => Ok(answer.groups),
+            _ => Err(unexpected_reply()),
+        });
+    let (mut groups, missing_shards, charge) = listed.await?;
     groups.sort_by(|a: &v1::ListedGroup, b| a.group_id.cmp(&b.group_id));
     // If a shard moved between two answers, both may list its groups.
     groups.dedup_by(|a, b| a.group_id == b.group_id);
-    Ok((v1::ListGroupsResponse { groups }, charge))
+    Ok((v1::ListGroupsResponse { groups, missing_shards }, charge))
 }
 
 /// Serves DescribeGroups. If the request names exactly one group, its error is the error of the call. Keep

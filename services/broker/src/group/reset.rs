@@ -17,6 +17,8 @@ use thalweg_proto::{ApiError, v1};
 use tonic_prost::prost::Message;
 
 type Key = (String, i32);
+/// An offset of a partition, or the reason why it is not known.
+type Found = Result<i64, ApiError>;
 
 /// Serves one call. If the request names exactly one partition, its error is the error of the call. Keep the
 /// charge as long as the answer.
@@ -132,7 +134,8 @@ fn partitions(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Vec<Key>, A
     Ok(wanted.into_keys().collect())
 }
 
-/// The new offset of each partition, within its log.
+/// The new offset of each partition, within its log. A position is not after the start of an open
+/// transaction: the group would get only the rest of that transaction.
 async fn targets(
     node: &Arc<Node>,
     caller: &Caller,
@@ -140,9 +143,11 @@ async fn targets(
     before: &BTreeMap<Key, i64>,
     to: &To,
 ) -> Result<Vec<v1::ResetResult>, ApiError> {
-    let look = |spec, at| look_up(node, caller, &wanted, spec, at);
-    let first = look(v1::OffsetSpec::Earliest, 0).await?;
-    let last = look(v1::OffsetSpec::Latest, 0).await?;
+    let look = |spec, at| look_up(node, caller, &wanted, spec, at, v1::IsolationLevel::ReadUncommitted);
+    let (first, last) = tokio::try_join!(look(v1::OffsetSpec::Earliest, 0), look(v1::OffsetSpec::Latest, 0))?;
+    // After the end was looked up. So only an open transaction makes this offset lower than the end.
+    let stable =
+        look_up(node, caller, &wanted, v1::OffsetSpec::Latest, 0, v1::IsolationLevel::ReadCommitted).await?;
     let found = match to {
         To::Position(position) => match v1::OffsetSpec::try_from(position.spec) {
             Ok(v1::OffsetSpec::Earliest) => first.clone(),
@@ -164,15 +169,22 @@ async fn targets(
             wanted.iter().map(shifted).collect()
         }
     };
-    let parts = wanted.iter().zip(found).zip(first.into_iter().zip(last));
-    let result = |((key, found), (first, last)): ((&Key, _), (_, _))| {
-        let after = clamp(found, first, last);
+    let parts = wanted.iter().zip(found).zip(first.into_iter().zip(last).zip(stable));
+    let result = |((key, found), ((first, last), stable)): ((&Key, _), ((Found, _), Found))| {
+        let stable = stable.and_then(|stable| Ok(stable.max(first.clone()?)));
+        let mut open_transaction_offset = None;
+        let after = clamp(found, first, last).and_then(|after| {
+            let stable = stable?;
+            open_transaction_offset = (stable < after).then_some(stable);
+            Ok(if matches!(to, To::Position(_)) { after.min(stable) } else { after })
+        });
         v1::ResetResult {
             topic: key.0.clone(),
             partition: key.1,
             before: before.get(key).copied(),
             after: *after.as_ref().unwrap_or(&-1),
             error: after.err().map(|error| error.to_proto()),
+            open_transaction_offset,
         }
     };
     Ok(parts.map(result).collect())
@@ -195,7 +207,8 @@ async fn look_up(
     wanted: &[Key],
     spec: v1::OffsetSpec,
     timestamp_ms: i64,
-) -> Result<Vec<Result<i64, ApiError>>, ApiError> {
+    isolation: v1::IsolationLevel,
+) -> Result<Vec<Found>, ApiError> {
     let partition = |key: &Key| v1::ListOffsetsPartition {
         topic: key.0.clone(),
         partition: key.1,
@@ -206,9 +219,9 @@ async fn look_up(
     let request = v1::ListOffsetsRequest {
         partitions: wanted.iter().map(partition).collect(),
         routing: v1::Routing::AnyBroker as i32,
-        ..Default::default()
+        isolation_level: isolation as i32,
     };
-    let answer = match scatter::list_offsets(Arc::clone(node), request, caller.until()).await {
+    let answer = match scatter::list_available_offsets(Arc::clone(node), request, caller.until()).await {
         Ok(answer) => answer,
         // If there is a single partition, its error is the error of the call.
         Err(error) if wanted.len() == 1 => return Ok(vec![Err(error)]),

@@ -203,10 +203,10 @@ impl Admin {
         request: Request<v1::ListReassignmentsRequest>,
     ) -> Result<Response<v1::ListReassignmentsResponse>, Status> {
         let until = self.until(&request);
-        let (node, topics) = (Arc::clone(&self.node), request.into_inner().topics);
+        let (node, request) = (Arc::clone(&self.node), request.into_inner());
         let answer = match self.listener {
-            Listener::Public => reassignments::list(node, &topics, until).await?,
-            Listener::Internal => reassignments::list_led_here(&node, &topics)?,
+            Listener::Public => reassignments::list(node, &request, until).await?,
+            Listener::Internal => reassignments::list_led_here(&node, &request)?,
         };
         Ok(Response::new(answer))
     }

@@ -75,7 +75,7 @@ impl Consumer {
         let until = self.node.until(deadline(&request));
         let (node, request) = (Arc::clone(&self.node), request.into_inner());
         let answer = match self.listener {
-            Listener::Public => forward::scatter::list_offsets(node, request, until).await?,
+            Listener::Public => forward::scatter::list_available_offsets(node, request, until).await?,
             Listener::Internal => read::list_offsets::list_offsets(node, request).await?,
         };
         Ok(Response::new(answer))

@@ -50,11 +50,13 @@ pub async fn tail(
             }
         }
     }
+    // `until_end` covers every acknowledged record, so an open transaction must not lower the offsets.
+    let lookup = if request.until_end { ReadBound::HighWatermark } else { bound };
     // Lookups by timestamp read files.
     let starts = blocking::run(move || {
         partitions
             .into_iter()
-            .map(|partition| start.offset(&partition, bound).map(|offset| (partition, offset)))
+            .map(|partition| start.offset(&partition, lookup).map(|offset| (partition, offset)))
             .collect::<Result<Vec<_>, ApiError>>()
     })
     .await
@@ -64,7 +66,7 @@ pub async fn tail(
     let mut reader = Reader::new(ReadOptions { format: Format::Records, bound, max_inflated_bytes });
     let mut ends = HashMap::new();
     for (partition, offset) in starts {
-        let end = readable_end(&partition, bound);
+        let end = readable_end(&partition, lookup);
         if request.until_end {
             if offset >= end {
                 continue;

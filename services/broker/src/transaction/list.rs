@@ -5,6 +5,7 @@ use crate::byte_budget::Charge;
 use crate::coordinator::for_each::for_each;
 use crate::coordinator::{Caller, all_shards, unexpected_reply};
 use crate::node::Node;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
@@ -13,13 +14,15 @@ use thalweg_proto::{ApiError, v1};
 
 /// The most states that a ListTransactions may name.
 const MAX_STATES: usize = 16;
+/// The most ids that a coordinator lists in one reply.
+const MAX_LISTED: usize = 10_000;
 
-/// Serves ListTransactions. The answer has the ids of all coordinators, or the call fails. Keep the charge as
-/// long as the answer.
+/// Serves ListTransactions. Without `allow_partial`, the page has the ids of all coordinators, or the call
+/// fails. Keep the charge as long as the answer.
 pub async fn list(
     node: &Node,
     caller: &Caller,
-    request: v1::ListTransactionsRequest,
+    mut request: v1::ListTransactionsRequest,
 ) -> Result<(v1::ListTransactionsResponse, Charge), ApiError> {
     let known = |state: &i32| {
         v1::TransactionState::try_from(*state).is_ok_and(|state| state != v1::TransactionState::Unspecified)
@@ -28,22 +31,58 @@ pub async fn list(
         let message = "1 empty, 2 ongoing, 3 committing, 4 aborting, 5 committed, 6 aborted";
         return Err(ApiError::invalid("states", message));
     }
+    if !request.page_token.is_empty() {
+        check::transactional_id(&request.page_token, "page_token")?;
+    }
     if !shards::has_topic(node) {
         // No transactional id was used yet.
         return Ok((v1::ListTransactionsResponse::default(), node.answers.charge(0)));
     }
-    let call = |shards| {
-        Call::ListTransactions(internal::ListShardTransactions { shards, request: Some(request.clone()) })
-    };
-    let listed = all_shards::list(node, caller, TRANSACTIONS_TOPIC, call, |reply| match reply {
-        Reply::ListTransactions(answer) => Ok(answer.transactions),
-        _ => Err(unexpected_reply()),
-    });
-    let (mut transactions, charge) = listed.await?;
-    transactions.sort_by(|a: &v1::TransactionListing, b| a.transactional_id.cmp(&b.transactional_id));
+    loop {
+        let call = |shards| {
+            Call::ListTransactions(internal::ListShardTransactions { shards, request: Some(request.clone()) })
+        };
+        let reply = |reply| match reply {
+            Reply::ListTransactions(answer) => Ok(vec![answer.transactions]),
+            _ => Err(unexpected_reply()),
+        };
+        let listed = all_shards::list(node, caller, TRANSACTIONS_TOPIC, request.allow_partial, call, reply);
+        let (replies, missing_shards, charge) = listed.await?;
+        let (mut transactions, end) = merge(replies, &request.page_token)?;
+        // The token is an id, so it must be one that the caller may see.
+        let may_see = |id: &str| caller.access.may(Operation::Describe, Resource::transactional_id(id));
+        transactions.retain(|one| may_see(&one.transactional_id));
+        let next_page_token = match (end, transactions.last()) {
+            (None, _) => String::new(),
+            (Some(_), Some(last)) => last.transactional_id.clone(),
+            (Some(end), None) => {
+                request.page_token = end;
+                continue;
+            }
+        };
+        return Ok((v1::ListTransactionsResponse { transactions, next_page_token, missing_shards }, charge));
+    }
+}
+
+/// Merges the sorted replies of the coordinators into the page that follows the id `after`. If a reply is
+/// full, the page ends where the first full reply ends, and that id is returned too.
+fn merge(
+    replies: Vec<Vec<v1::TransactionListing>>,
+    after: &str,
+) -> Result<(Vec<v1::TransactionListing>, Option<String>), ApiError> {
+    let full = replies.iter().filter(|reply| reply.len() >= MAX_LISTED);
+    let end = full.filter_map(|reply| Some(reply.last()?.transactional_id.clone())).min();
+    if end.as_deref().is_some_and(|end| end <= after) {
+        let message = format!("a coordinator of an older version lists only its first {MAX_LISTED} ids");
+        return Err(ApiError::invalid("page_token", message));
+    }
+    let is_on_page = |id: &str| id > after && end.as_deref().is_none_or(|end| id <= end);
+    let mut page: Vec<_> =
+        replies.into_iter().flatten().filter(|one| is_on_page(&one.transactional_id)).collect();
+    page.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     // If a shard moved between two answers, both may list its ids.
-    transactions.dedup_by(|a, b| a.transactional_id == b.transactional_id);
-    Ok((v1::ListTransactionsResponse { transactions }, charge))
+    page.dedup_by(|a, b| a.transactional_id == b.transactional_id);
+    Ok((page, end))
 }
 
 /// Serves DescribeTransactions. If the request names exactly one id, its error is the error of the call. Keep
@@ -64,4 +103,24 @@ pub async fn describe(
     let described = for_each(node, FIELD, request.transactional_ids, describe, failed);
     let (transactions, charge) = described.await?;
     Ok((v1::DescribeTransactionsResponse { transactions }, charge))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reply(numbers: impl Iterator<Item = usize>) -> Vec<v1::TransactionListing> {
+        numbers
+            .map(|n| v1::TransactionListing { transactional_id: format!("{n:05}"), ..Default::default() })
+            .collect()
+    }
+
+    #[test]
+    fn a_page_ends_where_the_first_full_reply_ends() {
+        let replies = || vec![reply(1..=MAX_LISTED), reply([0, 20_000].into_iter())];
+        assert_eq!(merge(replies(), "").unwrap(), (reply(0..=MAX_LISTED), Some("10000".to_owned())));
+        let rest = vec![reply(10_001..10_002), reply([0, 20_000].into_iter())];
+        assert_eq!(merge(rest, "10000").unwrap(), (reply([10_001, 20_000].into_iter()), None));
+        assert!(merge(replies(), "10000").is_err(), "an older coordinator ignores the token");
+    }
 }

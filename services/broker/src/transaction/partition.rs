@@ -32,22 +32,26 @@ pub fn describe_producers(
     let mut left = MAX_PRODUCERS_IN_ALL;
     let describe = |wanted: v1::ProducersPartition| {
         let described = node.engine.led_here(&wanted.topic, wanted.partition).and_then(|partition| {
-            if left == 0 {
+            if left == 0 && wanted.from_producer_id.is_none() {
                 let message =
                     format!("the answer has {MAX_PRODUCERS_IN_ALL} producers already; name fewer partitions");
                 return Err(ApiError::invalid("partitions", message));
             }
-            let found = producers(&partition, request.only_open_transactions, MAX_PRODUCERS.min(left));
-            left -= found.len();
-            Ok(found.into_iter().map(to_proto).collect())
+            let (limit, from) = (MAX_PRODUCERS.min(left), wanted.from_producer_id);
+            let most = if from.is_some() { usize::MAX } else { limit };
+            let found = producers(&partition, request.only_open_transactions, most).into_iter();
+            let page = found.filter(|one| from.is_none_or(|from| one.producer_id.get() >= from));
+            let page: Vec<_> = page.take(limit).map(to_proto).collect();
+            left -= page.len();
+            Ok((page.len() == limit, page))
         });
-        let (producers, error) = match described {
-            Ok(producers) => (producers, None),
+        let (truncated, producers, error) = match described {
+            Ok((truncated, producers)) => (truncated, producers, None),
             Err(error) if is_single => return Err(error),
-            Err(error) => (Vec::new(), Some(error.to_proto())),
+            Err(error) => (false, Vec::new(), Some(error.to_proto())),
         };
-        let v1::ProducersPartition { topic, partition } = wanted;
-        Ok(v1::PartitionProducers { topic, partition, producers, error })
+        let v1::ProducersPartition { topic, partition, .. } = wanted;
+        Ok(v1::PartitionProducers { topic, partition, producers, error, truncated })
     };
     let partitions = request.partitions.into_iter().map(describe).collect::<Result<_, _>>()?;
     Ok(v1::DescribeProducersResponse { partitions })

@@ -384,7 +384,7 @@ impl FakeCoordinator {
         // coordinators list different groups.
         let mine =
             groups.iter().filter(|(id, _)| id.as_str().len() % 2 == usize::try_from(self.id % 2).unwrap());
-        v1::ListGroupsResponse { groups: mine.map(group).collect() }
+        v1::ListGroupsResponse { groups: mine.map(group).collect(), ..Default::default() }
     }
 
     fn known(&self, id: &str) -> Result<Group, ApiError> {

@@ -204,7 +204,7 @@ async fn each_error_has_its_code() {
     assert_eq!(refused(call!(cluster, leave, leave("nobody"))).0, E::UnknownMember);
     let for_now = v1::LeaveRequest { for_now: true, ..leave("a") };
     assert_eq!(refused(call!(cluster, leave, for_now)), (E::InvalidRequest, "for_now".into()));
-    let states = v1::ListGroupsRequest { states: vec![9] };
+    let states = v1::ListGroupsRequest { states: vec![9], ..Default::default() };
     assert_eq!(refused(call!(cluster, list_groups, states)).1, "states");
     let read = v1::FetchOffsetsRequest { group_id: String::new(), ..Default::default() };
     assert_eq!(refused(call!(cluster, fetch_offsets, read)).1, "group_id");

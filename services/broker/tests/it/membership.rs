@@ -311,9 +311,14 @@ async fn any_broker_reports_the_progress_of_a_reassignment() {
     assert_eq!(noted.results[0].error, None);
     brokers.wait_applied(noted.metadata_version).await;
     let listed = || async {
-        let request = v1::ListReassignmentsRequest { topics: vec!["t".into()] };
+        let request = v1::ListReassignmentsRequest { topics: vec!["t".into()], ..Default::default() };
         brokers.admin(2).list_reassignments(request).await.unwrap().into_inner().reassignments
     };
+    for (after_topic, count) in [("s", 1), ("t", 0)] {
+        let page = v1::ListReassignmentsRequest { after_topic: after_topic.into(), ..Default::default() };
+        let page = admin.list_reassignments(page).await.unwrap().into_inner();
+        assert_eq!((page.reassignments.len(), page.truncated), (count, false));
+    }
     let first = listed().await.remove(0);
     assert_eq!((first.adding_replicas, first.removing_replicas), (vec![1], vec![0]));
     assert!(

@@ -2,6 +2,7 @@
 
 mod admin;
 mod bugs;
+mod listing;
 mod offsets;
 mod produce;
 mod reading;
@@ -168,8 +169,8 @@ pub async fn within<T>(
     answer.map(tonic::Response::into_inner).map_err(|status| api_error(&status))
 }
 
-/// The values that a partition has for readers of this isolation level, up to the end that it has for them
-/// now.
+/// The values that a partition has for readers of this isolation level, up to its high watermark. Waits for
+/// open transactions.
 pub async fn values(
     channel: &Channel,
     topic: &str,
@@ -192,9 +193,27 @@ pub async fn values(
     values
 }
 
-/// The values of committed records.
+/// The values of committed records, up to the first open transaction.
 pub async fn committed(channel: &Channel, topic: &str, partition: i32) -> Vec<String> {
-    values(channel, topic, partition, v1::IsolationLevel::ReadCommitted).await
+    let mut consumer = ConsumerServiceClient::new(channel.clone());
+    let isolation_level = v1::IsolationLevel::ReadCommitted as i32;
+    let partitions = vec![v1::ListOffsetsPartition { topic: topic.into(), partition, ..Default::default() }];
+    let request = v1::ListOffsetsRequest { partitions, isolation_level, ..Default::default() };
+    let end = within(consumer.list_offsets(request)).await.unwrap().results.remove(0);
+    let (mut offset, mut values) = (end.log_start_offset.unwrap(), Vec::new());
+    while offset < end.offset {
+        let partitions =
+            vec![v1::FetchPartition { topic: topic.into(), partition, offset, ..Default::default() }];
+        let request =
+            v1::FetchRequest { partitions, isolation_level, max_wait_ms: Some(0), ..Default::default() };
+        for data in within(consumer.fetch(request)).await.unwrap().partitions {
+            offset = data.next_offset;
+            if let Some(v1::partition_data::Data::Records(set)) = data.data {
+                values.extend(set.records.iter().map(value_of));
+            }
+        }
+    }
+    values
 }
 
 pub fn value_of(record: &v1::Record) -> String {

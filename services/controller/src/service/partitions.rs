@@ -125,11 +125,13 @@ impl Partitions {
         let asked =
             |name: &str| request.topics.is_empty() || request.topics.iter().any(|topic| topic == name);
         let ids = |brokers: &[thalweg_core::BrokerId]| brokers.iter().map(|id| id.get()).collect();
-        let reassignments = image
+        let after = (request.after_topic.as_str(), request.after_partition);
+        let reassignments: Vec<_> = image
             .topics()
             .filter(|topic| asked(topic.name.as_str()))
             .flat_map(|topic| topic.partitions().map(move |(index, partition)| (topic, index, partition)))
             .filter(|(_, _, partition)| !partition.adding.is_empty() || !partition.removing.is_empty())
+            .filter(|(topic, index, _)| (topic.name.as_str(), index.get()) > after)
             .take(MAX_REASSIGNMENTS_TOLD)
             .map(|(topic, index, partition)| v1::Reassignment {
                 topic: topic.name.to_string(),
@@ -142,7 +144,10 @@ impl Partitions {
                 obstacle: obstacle(&image, partition).unwrap_or_default(),
             })
             .collect();
-        Ok(v1::ListReassignmentsResponse { reassignments })
+        Ok(v1::ListReassignmentsResponse {
+            truncated: reassignments.len() == MAX_REASSIGNMENTS_TOLD,
+            reassignments,
+        })
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) const GROUPS: Joined<Vec<v1::ListedGroup>> = (
     },
     |mut groups| {
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        Reply::ListGroups(v1::ListGroupsResponse { groups })
+        Reply::ListGroups(v1::ListGroupsResponse { groups, ..Default::default() })
     },
 );
 
@@ -87,6 +87,6 @@ pub(super) const TRANSACTIONS: Joined<Vec<v1::TransactionListing>> = (
     |mut transactions| {
         transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         transactions.truncate(MAX_LISTED);
-        Reply::ListTransactions(v1::ListTransactionsResponse { transactions })
+        Reply::ListTransactions(v1::ListTransactionsResponse { transactions, ..Default::default() })
     },
 );

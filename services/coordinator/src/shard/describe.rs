@@ -25,7 +25,8 @@ impl Shard {
             let members = u32::try_from(entry.group.members.len()).unwrap_or(u32::MAX);
             wanted(state).then(|| v1::ListedGroup { group_id: id.to_string(), state: state as i32, members })
         });
-        let reply = Reply::ListGroups(v1::ListGroupsResponse { groups: listed.collect() });
+        let reply =
+            Reply::ListGroups(v1::ListGroupsResponse { groups: listed.collect(), ..Default::default() });
         out.replies.push((call, Ok(reply)));
     }
 
@@ -146,13 +147,17 @@ fn describe_member(
 ) -> v1::GroupMember {
     let current = &member.current;
     let target = group.target.get(id);
+    let subscription = wire::wish(&member.subscription, MAX_TOLD_BYTES / group.members.len().max(1));
+    let pattern = member.subscription.pattern.as_deref().unwrap_or_default();
     v1::GroupMember {
         member_id: id.to_string(),
         instance_id: member.instance.as_ref().map(ToString::to_string).unwrap_or_default(),
         client_id: member.client_id.to_string(),
         host: member.host.to_string(),
         member_epoch: current.epoch.0,
-        subscription: Some(wire::wish(&member.subscription, MAX_TOLD_BYTES / group.members.len().max(1))),
+        subscription_truncated: subscription.topics.len() < member.subscription.topics.len()
+            || subscription.pattern != pattern,
+        subscription: Some(subscription),
         assigned: wire::by_topic(current.owned.keys().chain(current.revoking.keys()), topics),
         target: wire::by_topic(target.iter().flat_map(|target| target.iter()), topics),
     }

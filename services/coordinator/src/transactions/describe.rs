@@ -9,7 +9,7 @@ use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 
-/// Maximum number of ids in one list.
+/// Maximum number of ids in one list. Brokers take a list of this length for one that has a next page.
 pub const MAX_LISTED: usize = 10_000;
 
 impl TransactionShard {
@@ -23,7 +23,8 @@ impl TransactionShard {
                 && (request.min_duration_ms == 0
                     || since.is_some() && u64::try_from(open_ms).unwrap_or(0) >= request.min_duration_ms)
         };
-        let listed = self.ids.iter().filter_map(|(id, entry)| {
+        let page = self.ids.iter().skip_while(|(id, _)| id.as_str() <= request.page_token.as_str());
+        let listed = page.filter_map(|(id, entry)| {
             let metadata = entry.state.as_ref()?;
             let listing = v1::TransactionListing {
                 transactional_id: id.to_string(),
@@ -35,7 +36,8 @@ impl TransactionShard {
             is_wanted(state(metadata.state), &listing).then_some(listing)
         });
         let transactions = listed.take(MAX_LISTED).collect();
-        self.replies.push((call, Ok(Reply::ListTransactions(v1::ListTransactionsResponse { transactions }))));
+        let reply = v1::ListTransactionsResponse { transactions, ..Default::default() };
+        self.replies.push((call, Ok(Reply::ListTransactions(reply))));
     }
 
     pub(super) fn describe(&mut self, id: &TransactionalId, call: CallId, now: Now) {

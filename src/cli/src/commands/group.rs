@@ -11,6 +11,7 @@ use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::group::OFFSETS_TOPIC;
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: GroupArgs) -> Result<(), CliError> {
@@ -28,7 +29,8 @@ pub async fn run(global: &Global, args: GroupArgs) -> Result<(), CliError> {
 
 async fn list(global: &Global, admin: &Admin, states: &[StateArg]) -> Result<(), CliError> {
     let states: Vec<proto::GroupState> = states.iter().map(|state| asked(*state)).collect();
-    let groups = admin.list_groups(&states).await.map_err(|error| request_error(error, None))?;
+    let listed = admin.list_available_groups(&states).await.map_err(|error| request_error(error, None))?;
+    let groups = listed.groups;
     match global.output {
         OutputFormat::Text => {
             let mut rows = vec![["GROUP", "STATE", "MEMBERS"].map(str::to_owned).to_vec()];
@@ -49,7 +51,8 @@ async fn list(global: &Global, admin: &Admin, states: &[StateArg]) -> Result<(),
                 })
                 .collect(),
         )),
-    }
+    }?;
+    CliError::check_shards(OFFSETS_TOPIC, &listed.missing_shards)
 }
 
 async fn delete(global: &Global, admin: &Admin, groups: &[String]) -> Result<(), CliError> {

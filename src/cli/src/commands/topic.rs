@@ -229,6 +229,11 @@ async fn describe(global: &Global, admin: &Admin, names: &[String]) -> Result<()
     let topics = admin.describe_topics(names).await.map_err(|error| refused(error, only))?;
     // Without a leader's answer, the description is useful too.
     let offsets = tokio::time::timeout(OFFSETS_LIMIT, offsets(admin, &topics)).await.unwrap_or_default();
+    let missing =
+        topics.iter().map(|topic| topic.partitions.len()).sum::<usize>().saturating_sub(offsets.len());
+    if missing > 0 {
+        eprintln!("note: no leader has told the offsets and sizes of {missing} of the partitions");
+    }
     match global.output {
         OutputFormat::Text => print_lines(topics.iter().map(|topic| topic_text(topic, &offsets))),
         OutputFormat::Json => print_json(&match only {

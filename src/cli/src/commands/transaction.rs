@@ -12,6 +12,7 @@ use crate::time::now;
 use serde_json::{Value, json};
 use std::time::Duration;
 use thalweg_client::{Admin, ClientError, proto};
+use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{ErrorCode, Timestamp};
 
 /// Runs a subcommand.
@@ -37,8 +38,9 @@ async fn list(
     open_for: Duration,
 ) -> Result<(), CliError> {
     let states: Vec<proto::TransactionState> = states.iter().map(|state| asked(*state)).collect();
-    let found = admin.list_transactions(&states, open_for).await.map_err(|error| refused(error, None))?;
-    let now = now();
+    let listed =
+        admin.list_available_transactions(&states, open_for).await.map_err(|error| refused(error, None))?;
+    let (found, now) = (listed.transactions, now());
     match global.output {
         OutputFormat::Text => {
             let header = ["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID", "EPOCH", "OPEN-FOR"];
@@ -55,7 +57,8 @@ async fn list(
             print_lines(table(&rows))
         }
         OutputFormat::Json => print_json(&found.iter().map(listing_json).collect()),
-    }
+    }?;
+    CliError::check_shards(TRANSACTIONS_TOPIC, &listed.missing_shards)
 }
 
 fn listing_json(listing: &proto::TransactionListing) -> Value {

@@ -17,16 +17,31 @@ impl Admin {
         &self,
         states: &[proto::GroupState],
     ) -> Result<Vec<proto::ListedGroup>, ClientError> {
-        let request =
-            proto::ListGroupsRequest { states: states.iter().map(|state| (*state).into()).collect() };
-        let answer = self
-            .client
+        Ok(self.ask_for_groups(states, false).await?.groups)
+    }
+
+    /// Like [`list_groups`](Self::list_groups), but does not fail if partitions of `__consumer_offsets` have
+    /// no leader. `missing_shards` names the partitions whose groups are missing.
+    pub async fn list_available_groups(
+        &self,
+        states: &[proto::GroupState],
+    ) -> Result<proto::ListGroupsResponse, ClientError> {
+        self.ask_for_groups(states, true).await
+    }
+
+    async fn ask_for_groups(
+        &self,
+        states: &[proto::GroupState],
+        allow_partial: bool,
+    ) -> Result<proto::ListGroupsResponse, ClientError> {
+        let states = states.iter().map(|state| (*state).into()).collect();
+        let request = proto::ListGroupsRequest { states, allow_partial };
+        self.client
             .call(|channel| {
                 let request = request.clone();
                 async move { groups(channel).list_groups(request).await }
             })
-            .await?;
-        Ok(answer.groups)
+            .await
     }
 
     /// Describes 1 to 1,000 groups. Returns one result for each id, in the order of `ids`: a description or

@@ -105,3 +105,6 @@ fn only<T>(results: Vec<T>, split: impl FnOnce(T) -> Option<proto::Error>) -> Re
         None => Ok(()),
     }
 }
+
+/// The error for a page that does not follow the previous one. A broker of an older version knows no pages.
+const REPEATED_PAGE: ClientError = ClientError::Protocol("a broker has repeated a page of a list");

@@ -65,14 +65,27 @@ impl Admin {
         &self,
         topics: &[String],
     ) -> Result<Vec<proto::Reassignment>, ClientError> {
-        let request = proto::ListReassignmentsRequest { topics: topics.to_vec() };
-        let answer = self
-            .client
-            .call(|channel| {
-                let request = request.clone();
-                async move { admin(channel).list_reassignments(request).await }
-            })
-            .await?;
-        Ok(answer.reassignments)
+        let mut request = proto::ListReassignmentsRequest { topics: topics.to_vec(), ..Default::default() };
+        let mut all: Vec<proto::Reassignment> = Vec::new();
+        loop {
+            let page = self
+                .client
+                .call(|channel| {
+                    let request = request.clone();
+                    async move { admin(channel).list_reassignments(request).await }
+                })
+                .await?;
+            let after = (&request.after_topic, request.after_partition);
+            if page
+                .reassignments
+                .first()
+                .map_or(page.truncated, |first| (&first.topic, first.partition) <= after)
+            {
+                return Err(super::REPEATED_PAGE);
+            }
+            all.extend(page.reassignments);
+            let Some(last) = all.last().filter(|_| page.truncated) else { return Ok(all) };
+            (request.after_topic, request.after_partition) = (last.topic.clone(), last.partition);
+        }
     }
 }

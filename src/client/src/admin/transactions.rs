@@ -1,6 +1,6 @@
 //! Transactions: list, describe and abort them, and find those that hang in a partition.
 
-use super::Admin;
+use super::{Admin, REPEATED_PAGE};
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::transaction_service_client::TransactionServiceClient;
 use crate::trace::Traced;
@@ -18,18 +18,54 @@ impl Admin {
         states: &[proto::TransactionState],
         min_duration: Duration,
     ) -> Result<Vec<proto::TransactionListing>, ClientError> {
-        let request = proto::ListTransactionsRequest {
+        Ok(self.all_transaction_pages(states, min_duration, false).await?.transactions)
+    }
+
+    /// Like [`list_transactions`](Self::list_transactions), but does not fail if partitions of
+    /// `__transaction_state` have no leader. `missing_shards` names the partitions whose ids are missing.
+    pub async fn list_available_transactions(
+        &self,
+        states: &[proto::TransactionState],
+        min_duration: Duration,
+    ) -> Result<proto::ListTransactionsResponse, ClientError> {
+        self.all_transaction_pages(states, min_duration, true).await
+    }
+
+    async fn all_transaction_pages(
+        &self,
+        states: &[proto::TransactionState],
+        min_duration: Duration,
+        allow_partial: bool,
+    ) -> Result<proto::ListTransactionsResponse, ClientError> {
+        let mut request = proto::ListTransactionsRequest {
             states: states.iter().map(|state| (*state).into()).collect(),
             min_duration_ms: u64::try_from(min_duration.as_millis()).unwrap_or(u64::MAX),
+            page_token: String::new(),
+            allow_partial,
         };
-        let answer = self
-            .client
-            .call(|channel| {
-                let request = request.clone();
-                async move { transactions(channel).list_transactions(request).await }
-            })
-            .await?;
-        Ok(answer.transactions)
+        let mut all = proto::ListTransactionsResponse::default();
+        loop {
+            let page = self
+                .client
+                .call(|channel| {
+                    let request = request.clone();
+                    async move { transactions(channel).list_transactions(request).await }
+                })
+                .await?;
+            if page.transactions.first().is_some_and(|first| first.transactional_id <= request.page_token)
+                || (!page.next_page_token.is_empty() && page.next_page_token == request.page_token)
+            {
+                return Err(REPEATED_PAGE);
+            }
+            all.transactions.extend(page.transactions);
+            all.missing_shards.extend(page.missing_shards);
+            if page.next_page_token.is_empty() {
+                all.missing_shards.sort_unstable();
+                all.missing_shards.dedup();
+                return Ok(all);
+            }
+            request.page_token = page.next_page_token;
+        }
     }
 
     /// Describes 1 to 1,000 transactional ids. Returns one entry for each id, in the order of `ids`. An entry
@@ -98,15 +134,36 @@ impl Admin {
         partitions: &[(String, PartitionId)],
         only_open_transactions: bool,
     ) -> Result<Vec<proto::PartitionProducers>, ClientError> {
-        let partition = |(topic, partition): &(String, PartitionId)| proto::ProducersPartition {
+        let wanted = |(topic, partition): &(String, PartitionId), from| proto::ProducersPartition {
             topic: topic.clone(),
             partition: partition.get(),
+            from_producer_id: Some(from),
         };
-        let request = proto::DescribeProducersRequest {
-            partitions: partitions.iter().map(partition).collect(),
-            only_open_transactions,
-            routing: proto::Routing::AnyBroker.into(),
-        };
+        let first_pages = partitions.iter().map(|at| wanted(at, 0)).collect();
+        let mut all = self.producer_pages(first_pages, only_open_transactions).await?;
+        for (at, found) in partitions.iter().zip(&mut all) {
+            while found.truncated {
+                let from = found.producers.last().map_or(0, |last| last.producer_id.saturating_add(1));
+                let page = self.producer_pages(vec![wanted(at, from)], only_open_transactions).await?.pop();
+                let page = page.ok_or(ClientError::Protocol("an answer has no result"))?;
+                if page.producers.first().map_or(page.truncated, |first| first.producer_id < from) {
+                    return Err(REPEATED_PAGE);
+                }
+                found.producers.extend(page.producers);
+                (found.truncated, found.error) = (page.truncated, page.error);
+            }
+        }
+        Ok(all)
+    }
+
+    /// One page of producers for each partition.
+    async fn producer_pages(
+        &self,
+        partitions: Vec<proto::ProducersPartition>,
+        only_open_transactions: bool,
+    ) -> Result<Vec<proto::PartitionProducers>, ClientError> {
+        let routing = proto::Routing::AnyBroker.into();
+        let request = proto::DescribeProducersRequest { partitions, only_open_transactions, routing };
         let answer = self
             .client
             .call(|channel| {

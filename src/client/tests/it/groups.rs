@@ -328,7 +328,7 @@ impl GroupService for Service {
     ) -> Result<Response<ListGroupsResponse>, Status> {
         let members = self.groups().lock().group.members.len() as u32;
         let group = ListedGroup { group_id: "g".into(), state: GroupState::Stable.into(), members };
-        Ok(Response::new(ListGroupsResponse { groups: vec![group] }))
+        Ok(Response::new(ListGroupsResponse { groups: vec![group], ..Default::default() }))
     }
 
     async fn describe_groups(

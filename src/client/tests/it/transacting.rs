@@ -307,6 +307,45 @@ async fn a_second_producer_with_the_same_id_fences_the_first() {
 }
 
 #[tokio::test]
+async fn a_quiet_producer_goes_on_after_its_id_has_expired_but_never_replaces_a_successor() {
+    let cluster = Cluster::start(1).await;
+    let config = config().renew_after(Duration::ZERO);
+    let mut producer = cluster.client().await.transactional_producer(config).await.unwrap();
+    // With a further id, the model gives the expired one a new producer id.
+    cluster.lock().take_over("other");
+    for value in ["before", "after"] {
+        let mut transaction = producer.begin().await.unwrap();
+        send_all(&transaction, &[value]).await;
+        transaction.commit().await.unwrap();
+        cluster.lock().transactions.ids.remove(ID);
+    }
+    assert_eq!(committed(&cluster), ["before", "after"]);
+    let (_, epoch) = cluster.lock().take_over(ID);
+    assert!(matches!(producer.begin().await, Err(TransactionError::Fenced { .. })));
+    assert_eq!(cluster.lock().transactions.ids[ID].epoch, epoch);
+    // The successor's id expires too.
+    cluster.lock().transactions.ids.remove(ID);
+    assert!(matches!(producer.begin().await, Err(TransactionError::Fenced { .. })));
+}
+
+#[tokio::test]
+async fn lists_have_the_entries_of_all_pages() {
+    let cluster = Cluster::start(1).await;
+    let ids = ["a", "b", "c", "d"];
+    for id in ids {
+        cluster.lock().take_over(id);
+    }
+    let admin = cluster.client().await.admin();
+    let listed = admin.list_transactions(&[], Duration::ZERO).await.unwrap();
+    assert_eq!(listed.iter().map(|one| &*one.transactional_id).collect::<Vec<_>>(), ids);
+    let partitions = [0, 1].map(|partition| (TOPIC.to_owned(), PartitionId(partition)));
+    let described = admin.describe_producers(&partitions, false).await.unwrap();
+    let found: Vec<Vec<i64>> =
+        described.iter().map(|one| one.producers.iter().map(|one| one.producer_id).collect()).collect();
+    assert_eq!(found, [[0, 1, 2, 3, 4]; 2]);
+}
+
+#[tokio::test]
 async fn invalid_settings_are_refused() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client().await;

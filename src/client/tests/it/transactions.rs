@@ -11,6 +11,9 @@ use thalweg_core::group::Change;
 use thalweg_proto::ApiError;
 use tonic::{Request, Response, Status};
 
+/// The number of entries on a page of a list.
+const PAGE: usize = 2;
+
 /// What happens to one call of the transaction service, or to one `InitProducer` with a transactional id.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum CallFault {
@@ -227,7 +230,7 @@ impl TransactionService for Service {
 
     async fn list_transactions(
         &self,
-        _: Request<ListTransactionsRequest>,
+        request: Request<ListTransactionsRequest>,
     ) -> Result<Response<ListTransactionsResponse>, Status> {
         let state = self.0.lock();
         let listing = |(id, entry): (&String, &Entry)| TransactionListing {
@@ -236,8 +239,11 @@ impl TransactionService for Service {
             producer_epoch: entry.epoch.into(),
             ..Default::default()
         };
-        let transactions = state.transactions.ids.iter().map(listing).collect();
-        Ok(Response::new(ListTransactionsResponse { transactions }))
+        let rest = state.transactions.ids.iter().filter(|(id, _)| **id > request.get_ref().page_token);
+        let transactions: Vec<_> = rest.take(PAGE).map(listing).collect();
+        let last = transactions.get(PAGE - 1);
+        let next_page_token = last.map(|last| last.transactional_id.clone()).unwrap_or_default();
+        Ok(Response::new(ListTransactionsResponse { transactions, next_page_token, ..Default::default() }))
     }
 
     async fn describe_transactions(
@@ -271,8 +277,16 @@ impl TransactionService for Service {
 
     async fn describe_producers(
         &self,
-        _: Request<DescribeProducersRequest>,
+        request: Request<DescribeProducersRequest>,
     ) -> Result<Response<DescribeProducersResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
+        // Every partition has the producers 0 to 4.
+        let page = |wanted: ProducersPartition| {
+            let ids = (wanted.from_producer_id()..5).take(PAGE);
+            let producers: Vec<_> =
+                ids.map(|producer_id| ProducerState { producer_id, ..Default::default() }).collect();
+            PartitionProducers { truncated: producers.len() == PAGE, producers, ..Default::default() }
+        };
+        let partitions = request.into_inner().partitions.into_iter().map(page).collect();
+        Ok(Response::new(DescribeProducersResponse { partitions }))
     }
 }

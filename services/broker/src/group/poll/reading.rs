@@ -263,6 +263,9 @@ impl Polling<'_> {
             }
             let Some(Data::RecordBatches(batches)) = data.data.take() else { continue };
             let size = batches.len();
+            // A client that commits by itself must learn that its position has moved, also without records.
+            let from = state.next;
+            let is_news = |next: i64| next > from && self.cursor.auto_commit.is_none();
             if Format::is_plain(self.cursor.format) {
                 let terms = decode::RecordSelection {
                     from: Offset(state.next),
@@ -283,7 +286,7 @@ impl Polling<'_> {
                 // Offsets can have gaps after the last record, for example for the marker of a transaction.
                 state.next = if decoded.is_complete { data.next_offset } else { decoded.next_offset.get() };
                 state.leader_epoch = data.last_leader_epoch.unwrap_or(-1);
-                if decoded.records.is_empty() {
+                if decoded.records.is_empty() && !is_news(state.next) {
                     continue;
                 }
                 // Decompressed records take memory in addition to the fetched data.
@@ -293,7 +296,7 @@ impl Polling<'_> {
                 data.data = Some(Data::Records(v1::RecordSet { records: decoded.records }));
             } else {
                 (state.next, state.leader_epoch) = (data.next_offset, data.last_leader_epoch.unwrap_or(-1));
-                if batches.is_empty() {
+                if batches.is_empty() && !is_news(state.next) {
                     continue;
                 }
                 records = records.saturating_sub(decode::count_records(&batches));

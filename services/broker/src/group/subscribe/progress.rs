@@ -79,9 +79,8 @@ impl Progress {
         }
     }
 
-    /// Notes that the position moved without records, for example after the marker of a transaction. The
-    /// client gets no message for that. Returns the position if it counts as processed already. Otherwise it
-    /// counts when the messages before it do.
+    /// Notes that the position moved without records, for example after the marker of a transaction. Returns
+    /// the position if it counts as processed already. Otherwise it counts when the messages before it do.
     pub fn passed(&mut self, at: TopicIdPartition, next: Position) -> Option<Processed> {
         match self.unprocessed.back_mut() {
             Some(last) => {
@@ -93,8 +92,8 @@ impl Progress {
         }
     }
 
-    /// Notes an error that was sent as a message of records. `dealt_with` includes these messages.
-    pub fn sent_error(&mut self) {
+    /// Notes a message that has an error or only a position. `dealt_with` includes these messages.
+    pub fn sent_without_records(&mut self) {
         self.messages += 1;
     }
 
@@ -242,9 +241,9 @@ mod tests {
     #[test]
     fn errors_count_as_messages() {
         let mut progress = Progress::default();
-        progress.sent_error();
+        progress.sent_without_records();
         progress.sent(p(0), to(10), 100, 10);
-        progress.sent_error();
+        progress.sent_without_records();
         progress.sent(p(0), to(20), 100, 10);
         assert_eq!(progress.processed(1), []);
         assert_eq!(progress.processed(3), [(p(0), to(10))]);

@@ -251,7 +251,7 @@ pub fn all(name: &str) -> Vec<Call> {
             "DescribeProducers",
             &[(Read, Topic)],
             v1::DescribeProducersRequest {
-                partitions: vec![v1::ProducersPartition { topic: name(), partition: 0 }],
+                partitions: vec![v1::ProducersPartition { topic: name(), ..Default::default() }],
                 ..Default::default()
             },
         ),

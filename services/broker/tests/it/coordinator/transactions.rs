@@ -267,7 +267,7 @@ impl FakeCoordinator {
         };
         // As for groups: two coordinators list different ids.
         let mine = ids.iter().filter(|(id, _)| id.len() % 2 == usize::try_from(self.id % 2).unwrap());
-        v1::ListTransactionsResponse { transactions: mine.map(listing).collect() }
+        v1::ListTransactionsResponse { transactions: mine.map(listing).collect(), ..Default::default() }
     }
 
     pub(super) fn describe_transaction(

@@ -30,7 +30,7 @@ async fn ids_of_all_coordinators_are_listed_and_described() {
     assert_eq!(error.code(), v1::ErrorCode::UnknownTransactionalId);
     assert_eq!(code(describe(&["nobody"]).await), ErrorCode::UnknownTransactionalId);
     assert_eq!(code(describe(&[]).await), ErrorCode::InvalidRequest);
-    let bad = v1::ListTransactionsRequest { states: vec![99], min_duration_ms: 0 };
+    let bad = v1::ListTransactionsRequest { states: vec![99], ..Default::default() };
     assert_eq!(code(within(setup.service().list_transactions(bad)).await), ErrorCode::InvalidRequest);
 }
 
@@ -60,7 +60,8 @@ async fn a_transaction_that_hangs_in_a_partition_is_found_and_aborted_through_an
     producer.send("t", 1, "a").await.unwrap();
     // The coordinator has lost the transaction.
     groups.transactions.forget("p");
-    let partition = |partition| v1::ProducersPartition { topic: "t".into(), partition };
+    let partition =
+        |partition| v1::ProducersPartition { topic: "t".into(), partition, from_producer_id: None };
     let describe = async |via: i32, partitions: Vec<v1::ProducersPartition>| {
         let mut service = TransactionServiceClient::new(brokers.members[&via].channel.clone());
         let request =

@@ -6,7 +6,8 @@ use thalweg_core::ErrorCode;
 use thalweg_core::transaction::TransactionState;
 
 async fn open_transactions(setup: &Setup) -> usize {
-    let partition = |partition| v1::ProducersPartition { topic: "t".into(), partition };
+    let partition =
+        |partition| v1::ProducersPartition { topic: "t".into(), partition, from_producer_id: None };
     let request = v1::DescribeProducersRequest {
         partitions: (0..3).map(partition).collect(),
         only_open_transactions: true,

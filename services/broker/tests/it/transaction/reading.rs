@@ -121,7 +121,7 @@ async fn every_way_to_read_respects_the_isolation_level_at_any_broker() {
     producer.commit().await.unwrap();
     groups.transactions.completed("p").await;
     let channel = &brokers.members[&2].channel;
-    assert_eq!(committed(channel, "t", 0).await, ["plain", "committed", "open", "later"]);
+    assert_eq!(values(channel, "t", 0, ReadCommitted).await, ["plain", "committed", "open", "later"]);
     for (mut tail, expected) in tails {
         let mut found: Vec<String> = Vec::new();
         while let Some(message) = tokio::time::timeout(TEST_TIMEOUT, tail.message()).await.unwrap().unwrap() {
@@ -195,10 +195,10 @@ async fn long_aborted_transactions_are_passed_in_small_steps() {
         v1::FetchRequest { max_bytes: Some(1_000), ..fetching(0, ReadCommitted, v1::RecordFormat::Records) };
     let answer = within(setup.cluster.consumer().fetch(request)).await.unwrap();
     assert_eq!(offsets(&answer.partitions[0]), [11]);
-    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a"]);
+    assert_eq!(values(&setup.cluster.channel, "t", 0, ReadCommitted).await, ["a"]);
     let internal = setup.cluster.broker.as_ref().unwrap().internal_addr().to_string();
     let leader = crate::brokers::connect(&internal).await;
-    assert_eq!(committed(&leader, "t", 0).await, ["a"], "without a relay");
+    assert_eq!(values(&leader, "t", 0, ReadCommitted).await, ["a"], "without a relay");
 }
 
 #[tokio::test]
@@ -266,4 +266,134 @@ async fn a_subscribed_member_reads_committed_records_and_commits_behind_the_mark
         tokio::time::timeout(Duration::from_millis(50), member.next()).await.is_err(),
         "no empty message"
     );
+}
+
+#[tokio::test]
+async fn a_tail_until_the_end_waits_for_an_open_transaction() {
+    for (commits, expected) in
+        [(true, &["plain", "committed", "open", "after"][..]), (false, &["plain", "committed", "after"])]
+    {
+        let setup = setup().await;
+        let mut producer = fill(&setup.cluster.channel, &setup.groups).await;
+        setup.cluster.produce(produce_batch("t", 0, batch(&["after"]), v1::Acks::All)).await.unwrap();
+        let internal = setup.cluster.broker.as_ref().unwrap().internal_addr().to_string();
+        let mut tails = Vec::new();
+        for channel in [setup.cluster.channel.clone(), crate::brokers::connect(&internal).await] {
+            let request = v1::TailRequest {
+                topic: "t".into(),
+                start: v1::TailStart::Earliest as i32,
+                until_end: true,
+                isolation_level: ReadCommitted as i32,
+                ..Default::default()
+            };
+            tails.push(within(ConsumerServiceClient::new(channel).tail(request)).await.unwrap());
+        }
+        producer.send("t", 0, "too late").await.unwrap();
+        let outcome = if commits { v1::TransactionOutcome::Commit } else { v1::TransactionOutcome::Abort };
+        producer.end(outcome).await.unwrap();
+        for mut tail in tails {
+            let mut found: Vec<String> = Vec::new();
+            while let Some(message) =
+                tokio::time::timeout(TEST_TIMEOUT, tail.message()).await.unwrap().unwrap()
+            {
+                found.extend(message.records.iter().map(value_of));
+            }
+            assert_eq!(found, expected);
+        }
+    }
+}
+
+/// Writes an aborted record and its marker to partition 0 of `t`.
+async fn write_aborted(setup: &Setup) {
+    let mut producer = setup.producer("p").await;
+    producer.send("t", 0, "aborted").await.unwrap();
+    producer.abort().await.unwrap();
+    setup.groups.transactions.completed("p").await;
+}
+
+#[tokio::test]
+async fn a_polling_member_learns_that_it_has_passed_an_aborted_transaction() {
+    for format in [v1::RecordFormat::Records, v1::RecordFormat::Batches] {
+        let setup = setup().await;
+        write_aborted(&setup).await;
+        let mut groups = GroupServiceClient::new(setup.cluster.channel.clone());
+        let options = v1::MemberOptions {
+            isolation_level: ReadCommitted as i32,
+            format: format as i32,
+            ..options("m")
+        };
+        let mut cursor =
+            within(groups.join(v1::JoinRequest { options: Some(options) })).await.unwrap().cursor;
+        let mut poll = async || {
+            let request = v1::PollRequest {
+                group_id: "g".into(),
+                member_id: "m".into(),
+                cursor: cursor.clone(),
+                max_wait_ms: Some(50),
+                ..Default::default()
+            };
+            let polled = within(groups.poll(request)).await.unwrap();
+            cursor = polled.cursor;
+            polled.partitions
+        };
+        let first_entry = async {
+            loop {
+                if let Some(data) = poll().await.pop() {
+                    break data;
+                }
+            }
+        };
+        let data = tokio::time::timeout(TEST_TIMEOUT, first_entry).await.unwrap();
+        assert_eq!((data.partition, offsets(&data), data.next_offset), (0, Vec::new(), 2));
+        assert_eq!(poll().await, [], "the position is told once");
+    }
+}
+
+#[tokio::test]
+async fn a_subscribed_member_that_commits_by_itself_learns_that_it_has_passed_an_aborted_transaction() {
+    let setup = setup().await;
+    write_aborted(&setup).await;
+    let options = v1::MemberOptions { isolation_level: ReadCommitted as i32, ..options("m") };
+    let mut member = Member::start(&setup.cluster, start(options)).await;
+    member.credit(1 << 30, None).await;
+    loop {
+        if let Event::Records(data) = member.next().await {
+            assert_eq!((data.partition, offsets(&data), data.next_offset), (0, Vec::new(), 2));
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_reset_stops_before_an_open_transaction_or_says_that_it_splits_it() {
+    use v1::reset_offsets_request::To;
+    let setup = setup().await;
+    let mut producer = fill(&setup.cluster.channel, &setup.groups).await;
+    let reset = async |to| {
+        let topic = v1::TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() };
+        let request = v1::ResetOffsetsRequest {
+            group_id: "g".into(),
+            topics: vec![topic],
+            to: Some(to),
+            dry_run: false,
+        };
+        let mut groups = GroupServiceClient::new(setup.cluster.channel.clone());
+        let result = within(groups.reset_offsets(request)).await.unwrap().results.remove(0);
+        assert_eq!(setup.groups.committed("g", "t", 0), result.after);
+        (result.after, result.open_transaction_offset)
+    };
+    let at = |spec: v1::OffsetSpec| {
+        To::Position(v1::ListOffsetsPartition {
+            spec: spec as i32,
+            timestamp_ms: i64::MAX,
+            ..Default::default()
+        })
+    };
+    assert_eq!(reset(at(v1::OffsetSpec::Latest)).await, (5, Some(5)));
+    assert_eq!(reset(at(v1::OffsetSpec::Timestamp)).await, (5, Some(5)));
+    assert_eq!(reset(To::ShiftBy(1)).await, (6, Some(5)));
+    assert_eq!(reset(To::Offset(5)).await, (5, None));
+    producer.commit().await.unwrap();
+    setup.groups.transactions.completed("p").await;
+    assert_eq!(reset(at(v1::OffsetSpec::Latest)).await, (7, None));
 }

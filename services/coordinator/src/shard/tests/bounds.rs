@@ -84,6 +84,7 @@ fn a_description_shortens_long_subscriptions() {
     let group = v1::DescribeGroupsRequest { group_ids: vec!["g".to_owned()] };
     let group = described(&mut rig, ShardCall::DescribeGroup(group));
     assert_eq!(group.members[0].subscription.as_ref().unwrap().topics.len(), 100);
+    assert!(group.members[0].subscription_truncated);
     // The description for the lag contains no members.
     let group = described(&mut rig, ShardCall::DescribeOffsets(GroupId::new("g").unwrap()));
     assert_eq!((group.members.len(), group.partitions.len()), (0, 0));

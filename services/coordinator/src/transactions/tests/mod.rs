@@ -378,6 +378,19 @@ fn a_full_shard_refuses_more() {
 }
 
 #[test]
+fn a_list_continues_after_its_page_token() {
+    let mut server = Server::new();
+    for id in ["c", "a", "b"] {
+        server.init(id);
+    }
+    let request = v1::ListTransactionsRequest { page_token: "a".into(), ..Default::default() };
+    let now = server.now();
+    server.shard.handle(CallId(1), TransactionCall::List(request), &server.topics, now);
+    let Some(Ok(Reply::ListTransactions(list))) = server.answer(CallId(1)) else { panic!("no list") };
+    assert_eq!(list.transactions.iter().map(|one| &*one.transactional_id).collect::<Vec<_>>(), ["b", "c"]);
+}
+
+#[test]
 fn transactions_are_listed_and_described() {
     let mut server = Server::new();
     let a = server.init("a");
@@ -386,7 +399,7 @@ fn transactions_are_listed_and_described() {
     server.ms += 5_000;
     let list = |server: &mut Server, states: &[v1::TransactionState], min_duration_ms| {
         let states = states.iter().map(|state| *state as i32).collect();
-        let request = v1::ListTransactionsRequest { states, min_duration_ms };
+        let request = v1::ListTransactionsRequest { states, min_duration_ms, ..Default::default() };
         let now = server.now();
         server.shard.handle(CallId(1), TransactionCall::List(request), &server.topics, now);
         match server.answer(CallId(1)) {

@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use std::collections::BTreeMap;
 use thalweg_client::{Chunk, Client, Isolation, PartitionReader, Start, TopicChange};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_core::{Offset, PartitionId, TopicPartition};
 
 /// The partitions that are not read to their end yet, with their ends.
 #[derive(Debug)]
@@ -89,4 +89,19 @@ pub async fn end_of(
         );
     }
     Ok(end)
+}
+
+/// Prints a note for each of these partitions in which an open transaction holds back records. For commands
+/// that end because no record arrives.
+pub async fn note_held_back(client: &Client, partitions: Vec<TopicPartition>, isolation: Isolation) {
+    if !matches!(isolation, Isolation::ReadCommitted) {
+        return;
+    }
+    for at in partitions {
+        if let Err(error) = end_of(client, at.topic.as_str(), at.partition, isolation).await {
+            return eprintln!(
+                "warning: it is not known whether open transactions hold back records: {error}"
+            );
+        }
+    }
 }

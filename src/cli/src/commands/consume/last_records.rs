@@ -32,7 +32,14 @@ pub async fn start_there(
     let read = read.filter(|partition| reader.position(topic, *partition).is_some());
     let partitions: Vec<_> = read.map(|partition| (topic.to_owned(), partition)).collect();
     let found = client.admin().partition_offsets(&partitions).await;
-    for offsets in found.map_err(|error| refused(error, Some(topic)))? {
+    let found = found.map_err(|error| refused(error, Some(topic)))?;
+    if found.len() < partitions.len() {
+        let missing = partitions.len() - found.len();
+        eprintln!(
+            "warning: the last records of {missing} partitions of {topic} are left out: no leader answers"
+        );
+    }
+    for offsets in found {
         let end = client.admin().offset_with(topic, offsets.partition, Start::Latest, isolation).await;
         let end = end.map_err(|error| refused(error, Some(topic)))?;
         let mut search = Search { client, topic, partition: offsets.partition, isolation, end, count };

@@ -1,5 +1,6 @@
 //! Reads as a member of a consumer group. Records are committed only after they are printed.
 
+use super::ends::note_held_back;
 use super::group_ends::GroupEnds;
 use super::printer::{Next, Printer};
 use super::standalone::print_changes;
@@ -29,6 +30,8 @@ const IDLE_NOTICE_AFTER: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum time to print before checking the group.
 const MAX_PRINT_TIME: Duration = Duration::from_secs(1);
+/// After the last wanted record: maximum time to pass the markers and aborted records that follow it.
+const PASS_LIMIT: Duration = Duration::from_secs(1);
 /// A failure must last for this time before a warning is printed.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
@@ -69,7 +72,7 @@ pub async fn run(client: &Client, group: &str, args: &ConsumeArgs, printer: Prin
     let interval = Duration::from_millis(args.member.commit_interval_ms);
     let mut member = Member { consumer, shared, interval, ends };
     let printed = tokio::select! {
-        printed = member.print(group, args) => printed,
+        printed = member.print(client, group, args) => printed,
         stopped = stop_signal() => stopped,
     };
     let shared = Arc::clone(&member.shared);
@@ -108,7 +111,7 @@ struct Member {
 }
 
 impl Member {
-    async fn print(&mut self, group: &str, args: &ConsumeArgs) -> Result<(), CliError> {
+    async fn print(&mut self, client: &Client, group: &str, args: &ConsumeArgs) -> Result<(), CliError> {
         if self.shared.lock().printer.next() == Next::Stop {
             return Ok(());
         }
@@ -137,6 +140,10 @@ impl Member {
                     warnings.warned &= warnings.failing_since.is_some();
                     let (upto, next) = self.shared.print(&chunk)?;
                     if next == Next::Stop {
+                        if upto == chunk.next_offset {
+                            self.pass_hidden(&chunk).await;
+                            print_changes(self.consumer.take_changes());
+                        }
                         return Ok(());
                     }
                     chunk.first_wanted = upto;
@@ -169,7 +176,11 @@ impl Member {
             match quiet {
                 Some(quiet) if quiet >= idle => {
                     return match self.unread() {
-                        None => Ok(()),
+                        None => {
+                            let partitions = self.consumer.assignment();
+                            note_held_back(client, partitions, args.isolation.into()).await;
+                            Ok(())
+                        }
                         Some(why) => Err(CliError::failed(format_args!("some records may be unread: {why}"))),
                     };
                 }
@@ -182,6 +193,22 @@ impl Member {
                     .with_hint("is a coordinator running? See: thalweg cluster describe"));
                 }
                 _ => {}
+            }
+        }
+    }
+
+    /// Moves the position past the markers and aborted records after the last printed chunk, which would
+    /// count as lag. Stops at the next record.
+    async fn pass_hidden(&mut self, last: &Chunk) {
+        let at = TopicPartition::new(last.topic.0.clone(), last.partition);
+        let begun = Instant::now();
+        while self.consumer.position(&at).is_some_and(|position| position < last.high_watermark)
+            && begun.elapsed() < PASS_LIMIT
+        {
+            match tokio::time::timeout(POLL_INTERVAL, self.consumer.next_chunk()).await {
+                Ok(Ok(unprinted)) => return self.consumer.put_back(unprinted),
+                Ok(Err(_)) => return,
+                Err(_) => {}
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Prints records.
 
 use super::offsets;
-use crate::args::records::{ConsumeArgs, Formatter};
+use crate::args::records::{ConsumeArgs, Formatter, IsolationArg};
 use crate::error::CliError;
 use crate::format::Format;
 use crate::global::{Global, OutputFormat};
@@ -40,6 +40,8 @@ pub struct Printer {
     style: Style,
     left: Option<u64>,
     printed: u64,
+    /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
+    warns_of_transactions: bool,
 }
 
 impl Printer {
@@ -52,6 +54,10 @@ impl Printer {
             (None, None, OutputFormat::Text) => Style::Value,
         };
         Printer {
+            warns_of_transactions: matches!(
+                (&style, args.isolation),
+                (Style::Json, IsolationArg::ReadUncommitted)
+            ),
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
             left: args.max_records,
@@ -104,6 +110,17 @@ impl Printer {
         end: Offset,
         most: Duration,
     ) -> Result<(Offset, Next), CliError> {
+        if self.warns_of_transactions {
+            let batches = chunk.batches().map_while(Result::ok);
+            let mut wanted = batches.take_while(|batch| batch.header.base_offset < end);
+            if wanted.any(|batch| batch.header.attributes.is_transactional()) {
+                self.warns_of_transactions = false;
+                eprintln!(
+                    "warning: the output has records of transactions, which may be aborted or open. They all count if \
+                     you produce them again; to leave those out, add --isolation read_committed"
+                );
+            }
+        }
         // `block_in_place` lets heartbeats continue, even on one processor.
         block_in_place(|| {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());

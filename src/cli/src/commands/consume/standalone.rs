@@ -1,10 +1,10 @@
 //! Reads topics, or one partition, without a consumer group.
 
-use super::ends::Ends;
+use super::ends::{Ends, note_held_back};
 use super::last_records;
 use super::printer::{Next, Printer};
 use super::topics::PatternTopics;
-use crate::args::records::ConsumeArgs;
+use crate::args::records::{ConsumeArgs, IsolationArg};
 use crate::connect::refused;
 use crate::error::CliError;
 use crate::output::check_reader;
@@ -12,7 +12,7 @@ use crate::time::now;
 use std::time::Duration;
 use thalweg_client::{Chunk, Client, PartitionReader, ReadError, ReaderConfig, Start, TopicChange};
 use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{Offset, PartitionId, TopicPartition};
+use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -27,6 +27,7 @@ const WARN_AFTER: Duration = Duration::from_secs(2);
 pub struct Reader {
     client: Client,
     reader: PartitionReader,
+    topics: Vec<String>,
     pattern: Option<PatternTopics>,
     /// With `--until-end`.
     ends: Option<Ends>,
@@ -65,7 +66,7 @@ impl Reader {
             true => Some(Ends::of(client, &mut reader, &topics, args.isolation.into()).await?),
             false => None,
         };
-        Ok(Reader { client: client.clone(), reader, pattern, ends })
+        Ok(Reader { client: client.clone(), reader, topics, pattern, ends })
     }
 
     /// Prints until `--max-records` or `--until-end` is reached, or no record has arrived for `--timeout-ms`.
@@ -86,7 +87,14 @@ impl Reader {
                     printer.flush()?;
                     match self.wait(idle, args).await? {
                         Some(chunk) => chunk,
-                        None => return Ok(()),
+                        None if self.ends.is_some() || args.isolation == IsolationArg::ReadUncommitted => {
+                            return Ok(());
+                        }
+                        None => {
+                            let partitions = self.partitions().await;
+                            note_held_back(&self.client, partitions, args.isolation.into()).await;
+                            return Ok(());
+                        }
                     }
                 }
             };
@@ -112,6 +120,20 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// The partitions that are read, without those of deleted topics.
+    async fn partitions(&mut self) -> Vec<TopicPartition> {
+        let mut all = Vec::new();
+        for topic in &self.topics {
+            let (Ok(name), Ok(metadata)) = (TopicName::new(topic), self.client.metadata(topic).await) else {
+                continue;
+            };
+            let known = metadata.partitions.iter().map(|known| known.partition);
+            let read = known.filter(|partition| self.reader.position(topic, *partition).is_some());
+            all.extend(read.map(|partition| TopicPartition::new(name.clone(), partition)));
+        }
+        all
     }
 
     /// Waits for data. Returns `None` if nothing arrived within `idle`. If the brokers are unreachable, fails
@@ -165,6 +187,7 @@ impl Reader {
         let found = tokio::time::timeout(SEARCH_LIMIT, pattern.find_new(&self.client)).await;
         for topic in found.ok().and_then(Result::ok).unwrap_or_default() {
             assign(&mut self.reader, &topic, &args.partitions, Start::Earliest).await?;
+            self.topics.push(topic);
         }
         Ok(())
     }

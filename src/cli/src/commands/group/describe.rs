@@ -164,6 +164,7 @@ fn as_json(group: &proto::GroupDescription) -> Value {
             "host": member.host,
             "epoch": member.member_epoch,
             "topics": subscription.topics,
+            "subscription_truncated": member.subscription_truncated,
             "pattern": (!subscription.pattern.is_empty()).then_some(subscription.pattern),
             "assigned": by_topic(&member.assigned),
             "target": by_topic(&member.target),

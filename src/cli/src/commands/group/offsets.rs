@@ -22,6 +22,7 @@ pub async fn reset(global: &Global, admin: &Admin, args: ResetArgs) -> Result<()
     };
     let results =
         admin.reset_offsets(request).await.map_err(|error| request_error(error, Some(&args.group)))?;
+    results.iter().for_each(note_open_transaction);
     match global.output {
         OutputFormat::Text => {
             print_lines(rows(&results, execute))?;
@@ -38,6 +39,19 @@ pub async fn reset(global: &Global, admin: &Admin, args: ResetArgs) -> Result<()
     refusals(
         results.iter().filter_map(|result| Some((&*result.topic, result.partition, result.error.as_ref()?))),
     )
+}
+
+/// Says so if an open transaction begins before the requested offset.
+fn note_open_transaction(result: &proto::ResetResult) {
+    let Some(first) = result.open_transaction_offset else { return };
+    let (topic, partition) = (&result.topic, result.partition);
+    let open = format!("an open transaction begins at offset {first} in {topic}-{partition}");
+    match result.after == first {
+        true => {
+            eprintln!("note: {open}; the new offset is there, so that the group gets the whole transaction")
+        }
+        false => eprintln!("warning: {open}; from offset {}, the group misses a part of it", result.after),
+    }
 }
 
 fn target(args: &ResetArgs) -> Result<To, CliError> {
@@ -85,6 +99,7 @@ fn as_json(result: &proto::ResetResult) -> Value {
         "partition": result.partition,
         "before": result.before,
         "after": result.error.is_none().then_some(result.after),
+        "open_transaction_offset": result.open_transaction_offset,
         "error": result.error.as_ref().map(|error| &error.message),
     })
 }

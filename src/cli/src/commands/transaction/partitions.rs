@@ -8,9 +8,10 @@ use crate::global::{Global, OutputFormat};
 use crate::output::{print_json, print_lines, table};
 use crate::time::now;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_client::{Admin, ApiError, Client, proto};
+use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{PartitionId, Timestamp};
 
 /// Maximum number of partitions in one call.
@@ -39,7 +40,19 @@ impl Open {
     }
 }
 
-/// Prints the transactions that have been open in these topics for at least `open_for`.
+/// The reasons why a listing is incomplete. A set, because a partition may be asked twice.
+type Gaps = BTreeSet<String>;
+
+/// Fails if a listing is incomplete.
+fn check_complete(gaps: Gaps) -> Result<(), CliError> {
+    let Some(first) = gaps.first() else { return Ok(()) };
+    gaps.iter().skip(1).for_each(|gap| eprintln!("error: the list is incomplete: {gap}"));
+    Err(CliError::failed(format_args!("the list is incomplete: {first}"))
+        .with_hint("see why: thalweg cluster health"))
+}
+
+/// Prints the transactions that have been open in these topics for at least `open_for`. If some partitions
+/// cannot be asked, prints the others first, and then fails.
 pub async fn list(
     global: &Global,
     client: &Client,
@@ -61,12 +74,14 @@ pub async fn list(
         let wanted = all.filter(|at| choice.partitions.is_empty() || choice.partitions.contains(&at.get()));
         partitions.extend(wanted.map(|partition| (choice.topic.clone(), partition)));
     }
-    let (mut open, now) = (find(&client.admin(), &partitions).await?, now());
+    let mut gaps = Gaps::new();
+    let (mut open, now) = (find(&client.admin(), &partitions, &mut gaps).await?, now());
     open.retain(|one| one.age(now) >= open_for);
     match global.output {
         OutputFormat::Text => print_lines(table(&rows(&open, now))),
         OutputFormat::Json => print_json(&open.iter().map(as_json).collect()),
-    }
+    }?;
+    check_complete(gaps)
 }
 
 /// Returns the transactional id whose coordinator will end a transaction that is open in a partition. Fails
@@ -76,7 +91,9 @@ pub async fn owner(
     transaction: &proto::PartitionTransaction,
 ) -> Result<Option<String>, CliError> {
     let at = (transaction.topic.clone(), PartitionId(transaction.partition));
-    let open = find(admin, &[at]).await?;
+    let mut gaps = Gaps::new();
+    let open = find(admin, &[at], &mut gaps).await?;
+    check_complete(gaps)?;
     let same = open.into_iter().find(|one| {
         (one.producer.producer_id, one.first_offset) == (transaction.producer_id, transaction.first_offset)
     });
@@ -97,15 +114,20 @@ impl Open {
 }
 
 /// Finds the open transactions, and the transactional ids to which they belong.
-async fn find(admin: &Admin, partitions: &[(String, PartitionId)]) -> Result<Vec<Open>, CliError> {
-    let mut open = in_partitions(admin, partitions).await?;
+async fn find(
+    admin: &Admin,
+    partitions: &[(String, PartitionId)],
+    gaps: &mut Gaps,
+) -> Result<Vec<Open>, CliError> {
+    let mut open = in_partitions(admin, partitions, gaps).await?;
     if open.is_empty() {
         return Ok(open);
     }
     use proto::TransactionState as State;
     let states = [State::Ongoing, State::Committing, State::Aborting];
-    let listed = admin.list_transactions(&states, Duration::ZERO).await;
-    let listed = listed.map_err(|error| refused(error, None))?;
+    let listed = admin.list_available_transactions(&states, Duration::ZERO).await;
+    let proto::ListTransactionsResponse { transactions: listed, missing_shards, .. } =
+        listed.map_err(|error| refused(error, None))?;
     let owners: BTreeMap<i64, &proto::TransactionListing> =
         listed.iter().map(|listing| (listing.producer_id, listing)).collect();
     for one in &mut open {
@@ -116,7 +138,7 @@ async fn find(admin: &Admin, partitions: &[(String, PartitionId)]) -> Result<Vec
         return Ok(open);
     }
     // A transaction may have ended between the two calls. Only what is still open hangs.
-    let again = in_partitions(admin, partitions).await?;
+    let again = in_partitions(admin, partitions, gaps).await?;
     let is_still_open = |one: &Open| {
         let same = |other: &Open| {
             (&other.topic, other.partition, other.producer.producer_id, other.first_offset)
@@ -125,7 +147,9 @@ async fn find(admin: &Admin, partitions: &[(String, PartitionId)]) -> Result<Vec
         again.iter().any(same)
     };
     open.retain(|one| one.owner.is_some() || is_still_open(one));
-    let is_complete = listed.len() < MAX_LISTED;
+    gaps.extend(missing_shards.iter().map(|shard| format!("{TRANSACTIONS_TOPIC}-{shard} has no leader")));
+    // A broker of an older version cuts the list without saying so.
+    let is_complete = listed.len() < MAX_LISTED && missing_shards.is_empty();
     open.iter_mut().for_each(|one| one.hangs = is_complete && one.owner.is_none());
     Ok(open)
 }
@@ -141,14 +165,17 @@ fn will_end(owner: &proto::TransactionListing, producer: &proto::ProducerState) 
     }
 }
 
-async fn in_partitions(admin: &Admin, partitions: &[(String, PartitionId)]) -> Result<Vec<Open>, CliError> {
+async fn in_partitions(
+    admin: &Admin,
+    partitions: &[(String, PartitionId)],
+    gaps: &mut Gaps,
+) -> Result<Vec<Open>, CliError> {
     let mut open = Vec::new();
     for part in partitions.chunks(MAX_PARTITIONS) {
         let described = admin.describe_producers(part, true).await.map_err(|error| refused(error, None))?;
-        for proto::PartitionProducers { topic, partition, producers, error } in described {
+        for proto::PartitionProducers { topic, partition, producers, error, .. } in described {
             if let Some(error) = error {
-                let error = ApiError::from_proto(&error);
-                return Err(CliError::failed(format_args!("{topic}-{partition}: {error}")));
+                gaps.insert(format!("{topic}-{partition}: {}", ApiError::from_proto(&error)));
             }
             open.extend(producers.into_iter().filter_map(|producer| {
                 let first_offset = producer.transaction_first_offset?;
@@ -183,7 +210,7 @@ fn rows(open: &[Open], now: Timestamp) -> Vec<Vec<String>> {
         let id = producer.producer_id;
         let (name, state) = match owner {
             Some(owner) => (owner.transactional_id.as_str(), state_name(owner.state()).to_owned()),
-            None if !hangs => ("-", "unknown: too many transactions are open".to_owned()),
+            None if !hangs => ("-", "unknown: the list of transactional ids is incomplete".to_owned()),
             None => (
                 "-",
                 format!(

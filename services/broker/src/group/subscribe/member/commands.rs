@@ -42,9 +42,10 @@ impl StreamMember {
             } else {
                 self.retry_later(&at, READ_ERROR_PAUSE);
             }
-            self.send_error(data);
+            self.send_without_records(data);
             return;
         }
+        let has_moved = data.next_offset > part.next;
         (part.next, part.epoch) = (data.next_offset, data.last_leader_epoch);
         let epoch = data.last_leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
         let next = Position::new(Offset(data.next_offset), epoch);
@@ -53,6 +54,10 @@ impl StreamMember {
         if records == 0 {
             let processed = self.progress.passed(at, next);
             self.mark_processed(processed.into_iter());
+            // A client that commits by itself must learn that its position has moved.
+            if has_moved && self.options.auto_commit.is_none() {
+                self.send_without_records(data);
+            }
             return;
         }
         self.progress.sent(at, next, bytes, records);
@@ -91,10 +96,10 @@ impl StreamMember {
         self.progress.forget(&[at].into());
     }
 
-    /// Sends a message that says why a partition cannot be read.
-    pub(super) fn send_error(&mut self, data: v1::PartitionData) {
+    /// Sends a message that says why a partition cannot be read, or that has only a new position.
+    pub(super) fn send_without_records(&mut self, data: v1::PartitionData) {
         let data = self.with_seek_tag(data);
-        self.progress.sent_error();
+        self.progress.sent_without_records();
         self.events.push_back(ClientEvent::Records(data));
     }
 
@@ -294,7 +299,7 @@ impl StreamMember {
     pub(super) fn reject_seek(&mut self, position: v1::PartitionPosition) {
         let message = "the partition is not assigned to the member, or no longer";
         let error = ApiError::new(ErrorCode::StaleMemberEpoch, message).with_field("seek.positions");
-        self.send_error(partition_error(position.topic, position.partition, self.seeks, &error));
+        self.send_without_records(partition_error(position.topic, position.partition, self.seeks, &error));
     }
 
     pub(super) fn pause(&mut self, topics: &[v1::TopicPartitions]) {

@@ -135,7 +135,7 @@ impl StreamMember {
             }));
         }
         for data in without_offset {
-            self.send_error(data);
+            self.send_without_records(data);
         }
         if !reading.is_empty() {
             self.relay.assign(reading);
