@@ -410,7 +410,7 @@ proptest! {
                 end += i64::from(records);
             }
             match reload {
-                0 => states.take_snapshot(&sim, dir).unwrap(),
+                0 => _ = states.take_snapshot(&sim, dir).unwrap(),
                 1 => {
                     let before = states.clone();
                     states = ProducerStates::load(&sim, dir, Offset(0), Offset(end), NOW, &|_| None).unwrap();
