@@ -10,6 +10,7 @@ mod names;
 mod oidc;
 mod paths;
 mod resets;
+mod restored;
 mod secrets;
 mod server_ports;
 mod warnings;

@@ -412,6 +412,70 @@ pub struct ReportDataRequest {
     /// Set if the broker knows newer metadata than the controllers.
     #[prost(message, optional, tag = "5")]
     pub outdated: ::core::option::Option<OutdatedMetadata>,
+    /// Set if the broker has saved access data that the controllers lack, and during a restore of access data.
+    #[prost(message, optional, tag = "6")]
+    pub access: ::core::option::Option<AccessReport>,
+    /// A part of the saved access data. Such a request has no other data, and does not replace the last report.
+    #[prost(message, optional, tag = "7")]
+    pub access_part: ::core::option::Option<AccessPart>,
+}
+/// A broker's report for the restore of access data: users, tokens, rules, roles and quotas.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessReport {
+    /// The broker's copy. Absent if the broker has no newer data than the controllers had.
+    #[prost(message, optional, tag = "1")]
+    pub saved: ::core::option::Option<SavedAccess>,
+}
+/// The description of the access data in a broker's saved metadata.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedAccess {
+    /// The generation of the data. It rises with each restore.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The metadata version of the last change of the data.
+    #[prost(uint64, tag = "2")]
+    pub changed_at: u64,
+    /// The version of the saved metadata.
+    #[prost(uint64, tag = "3")]
+    pub saved_at: u64,
+    /// The newest version that the saved metadata and the controllers' metadata have in common.
+    #[prost(uint64, tag = "4")]
+    pub parted_at: u64,
+    /// The brokers in the saved metadata.
+    #[prost(int32, repeated, tag = "5")]
+    pub broker_ids: ::prost::alloc::vec::Vec<i32>,
+}
+/// A part of the access data in a broker's saved metadata.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AccessPart {
+    /// As in SavedAccess.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// As in SavedAccess.
+    #[prost(uint64, tag = "2")]
+    pub changed_at: u64,
+    /// The number of the part, from 0.
+    #[prost(uint32, tag = "3")]
+    pub index: u32,
+    /// Whether no part follows.
+    #[prost(bool, tag = "4")]
+    pub is_last: bool,
+    /// The content. At most 2,000 changes.
+    #[prost(message, repeated, tag = "5")]
+    pub changes: ::prost::alloc::vec::Vec<AccessChange>,
+}
+/// The state of the restore of access data.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessAnswer {
+    /// Whether the broker must send its copy now.
+    #[prost(bool, tag = "1")]
+    pub send: bool,
+    /// The brokers whose reports the restore waits for.
+    #[prost(int32, repeated, tag = "2")]
+    pub missing_broker_ids: ::prost::alloc::vec::Vec<i32>,
+    /// Whether a user must decide, because the controllers have changes that the copy lacks.
+    #[prost(bool, tag = "3")]
+    pub conflict: bool,
 }
 /// The controllers were restored from an older copy. The replicas of all partitions must be compared.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -520,6 +584,9 @@ pub struct ReportDataResponse {
     /// The ids of topics whose set-aside data must be deleted, 16 bytes each. A user has requested this.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub delete_set_aside: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Set if the request has `access`.
+    #[prost(message, optional, tag = "4")]
+    pub access: ::core::option::Option<AccessAnswer>,
 }
 /// A partition that cannot get a leader yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5539,6 +5539,7 @@ pub struct SetAsideData {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreSetAsideRequest {
     /// The topic names; empty: all topics. If several topics had the same name, the most recent one is restored.
+    /// `@access` alone restores users, tokens, rules, roles and quotas; the answer then has no results.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// A new name for the topic. Only allowed with one topic.
@@ -5575,7 +5576,8 @@ pub struct RestoreSetAsideResult {
 /// The data to delete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSetAsideRequest {
-    /// Topic names or topic ids. From 1 to 1,000.
+    /// Topic names or topic ids. From 1 to 1,000. `@access` alone gives up the brokers' copies of users, tokens,
+    /// rules, roles and quotas.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

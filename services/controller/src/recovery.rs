@@ -5,9 +5,11 @@
 //!   a broker reports newer metadata         ─▶ the ISR of every partition is cleared
 //!   brokers report where their logs end     ─▶ once enough have: elect the replica that has every record
 //!   brokers report data that they set aside ─▶ at a user's request: restore the topic, or delete the data
+//!   brokers report saved access data        ─▶ once all have: restore the newest copy
 //! ```
 //! Reports are not stored. Brokers repeat them every second, so a new leader soon has them.
 
+mod access;
 mod plan;
 mod report;
 
@@ -18,6 +20,7 @@ use report::{Report, SetAsideTopic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use thalweg_core::access::SET_ASIDE_ACCESS;
 use thalweg_core::metadata::command::{
     BeginRecovery, ElectRecovered, Recovery, RefreshedConfig, RestoreTopic,
 };
@@ -97,7 +100,7 @@ impl Recoveries {
     /// `INCOMPATIBLE_FEATURE_LEVEL`.
     pub async fn report(
         &self,
-        request: wire::ReportDataRequest,
+        mut request: wire::ReportDataRequest,
     ) -> Result<wire::ReportDataResponse, ApiError> {
         if !self.quorum.is_serving() {
             return Err(no_leader());
@@ -115,7 +118,11 @@ impl Recoveries {
             }
             Some(_) => {}
         }
-        let outdated = request.outdated.clone();
+        if let Some(part) = request.access_part.take() {
+            let metadata_version = self.take_access_part(part).await?.get();
+            return Ok(wire::ReportDataResponse { metadata_version, ..Default::default() });
+        }
+        let (outdated, has_access) = (request.outdated.clone(), request.access.is_some());
         let report = Report::read(epoch, request)?;
         let mut version = image.version();
         if let Some(outdated) = outdated {
@@ -128,10 +135,12 @@ impl Recoveries {
             received.reports.insert(id, report);
             wanted
         };
+        let access = if has_access { Some(self.answer_access(id).await?) } else { None };
         let (elected_at, waiting) = self.elect(id).await?;
         Ok(wire::ReportDataResponse {
             metadata_version: version.max(elected_at).get(),
             waiting,
+            access,
             delete_set_aside: delete_set_aside.into_iter().map(|id| id.0.to_vec().into()).collect(),
         })
     }
@@ -269,6 +278,10 @@ impl Recoveries {
     ) -> Result<v1::RestoreSetAsideResponse, ApiError> {
         let v1::RestoreSetAsideRequest { topics, new_name, without_missing } = request;
         check_count(topics.len())?;
+        if topics == [SET_ASIDE_ACCESS] {
+            let metadata_version = self.force_access().await?.get();
+            return Ok(v1::RestoreSetAsideResponse { results: Vec::new(), metadata_version });
+        }
         let new_name = Some(new_name).filter(|name| !name.is_empty());
         if new_name.is_some() && topics.len() != 1 {
             return Err(ApiError::invalid("new_name", "a new name is for exactly one topic"));
@@ -332,6 +345,9 @@ impl Recoveries {
         request: v1::DeleteSetAsideRequest,
     ) -> Result<v1::DeleteSetAsideResponse, ApiError> {
         check_count(request.topics.len())?;
+        if request.topics == [SET_ASIDE_ACCESS] {
+            return self.discard_access().await.map(|()| v1::DeleteSetAsideResponse { deleted: 0 });
+        }
         if request.topics.is_empty() {
             return Err(ApiError::invalid("topics", "name at least one topic"));
         }

@@ -170,7 +170,10 @@ async fn join_cluster(
     let mut reporter = Reporter::new(Arc::clone(&node), lost, outdated);
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.
-    reporter.report_once().await;
+    if !reporter.report_once(deadline).await {
+        let is_stopped = node.engine.shutdown.is_triggered();
+        return Err(if is_stopped { StartError::Stopped } else { no_metadata(&node.config) });
+    }
     let cluster_id = identity.cluster_id.clone();
     spawn_tasks(supervisor, &node, identity, controlled_shutdown);
     spawn_optimised_tasks(supervisor, &node, cluster_id);

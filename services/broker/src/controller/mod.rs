@@ -13,6 +13,7 @@ mod link;
 mod metadata_read_index;
 mod registration;
 mod report;
+mod saved_access;
 
 pub use heartbeat::{BrokerStatus, HealthSources, HeartbeatHandle, Heartbeats};
 pub use link::ControllerLink;

@@ -1,6 +1,7 @@
 //! Reports data to the controllers that their metadata does not list, and tells users what to do about it.
 
 use super::leaderless::{LeaderlessSince, Reasons, offline_partitions, reasons_from_controllers};
+use super::saved_access;
 use crate::controller::ControllerLink;
 use crate::node::Node;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,8 @@ pub struct Reporter {
     /// Whether the controllers may have a report that lists set-aside data. They keep it until the next
     /// report.
     may_be_listed: bool,
+    /// Whether the last report had access data and got no answer.
+    is_access_unheard: bool,
 }
 
 impl Reporter {
@@ -85,13 +88,27 @@ impl Reporter {
             checked_at: None,
             reported_set_aside: BTreeSet::new(),
             may_be_listed: false,
+            is_access_unheard: false,
         }
     }
 
     /// Sends one report. The controllers should know which data the broker has set aside before the broker
     /// becomes active.
-    pub async fn report_once(&mut self) {
-        self.report().await;
+    ///
+    /// A report of saved access data is repeated until the controllers answer, because their metadata may
+    /// have revoked credentials until then. Returns `false` if the deadline passes or the broker stops first.
+    pub async fn report_once(&mut self, deadline: Instant) -> bool {
+        loop {
+            self.report().await;
+            if !self.is_access_unheard {
+                return true;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(REPORT_INTERVAL), if Instant::now() < deadline => {}
+                () = tokio::time::sleep_until(deadline) => return false,
+                () = self.node.engine.shutdown.triggered() => return false,
+            }
+        }
     }
 
     /// Sends reports until the broker stops.
@@ -125,7 +142,12 @@ impl Reporter {
             self.update_set_aside_problems(&set_aside);
         }
         let image = self.node.engine.metadata.snapshot();
-        let has_news = image.without_isr_count() > 0 || self.may_be_listed || self.outdated.is_some();
+        let access = saved_access::report(&self.node, &image, self.lost.image());
+        self.is_access_unheard = access.is_some();
+        let has_news = image.without_isr_count() > 0
+            || self.may_be_listed
+            || self.outdated.is_some()
+            || access.is_some();
         if !has_news {
             self.update_leaderless_problems(Reasons::new());
             return !self.waiting.is_empty();
@@ -139,10 +161,13 @@ impl Reporter {
             replicas: held.unwrap_or_default(),
             set_aside: set_aside_topics(&set_aside),
             outdated: self.outdated.clone(),
+            access,
+            access_part: None,
         };
         match self.node.controller.report_data(request, REPORT_TIMEOUT).await {
             Ok(answer) => {
                 self.outdated = None;
+                self.is_access_unheard = false;
                 if set_aside.is_empty() {
                     self.may_be_listed = false;
                     self.update_set_aside_problems(&[]);
@@ -150,10 +175,23 @@ impl Reporter {
                 self.node.engine.problems.clear(ProblemKind::WaitingPartition, "");
                 self.update_leaderless_problems(reasons_from_controllers(&answer.waiting));
                 self.delete(answer.delete_set_aside).await;
+                if let Some(access) = answer.access {
+                    self.restore_access(&access).await;
+                }
             }
             Err(error) => self.refused(&error),
         }
         true
+    }
+
+    async fn restore_access(&self, answer: &internal::AccessAnswer) {
+        if let Some(saved) = self.lost.image().filter(|_| answer.send) {
+            match saved_access::send(&self.node, saved, REPORT_TIMEOUT).await {
+                Ok(()) => return,
+                Err(error) => tracing::warn!(%error, "the saved access data is not restored yet"),
+            }
+        }
+        saved_access::explain(&self.node, answer);
     }
 
     fn refused(&self, error: &ApiError) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use thalweg_core::config::Overrides;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::limits::{
-    MAX_CONFIG_ENTRIES, MAX_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR,
+    MAX_BROKERS, MAX_CONFIG_ENTRIES, MAX_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR,
 };
 use thalweg_core::metadata::recovery::ReplicaState;
 use thalweg_core::{
@@ -23,6 +23,8 @@ pub struct Report {
     pub replicas: HashMap<(TopicId, PartitionId), ReplicaState>,
     /// The data that the broker has set aside.
     pub set_aside: Vec<SetAsideTopic>,
+    /// The broker's report for the restore of access data.
+    pub access: Option<wire::AccessReport>,
 }
 
 /// A topic of which a broker has set data aside.
@@ -65,6 +67,10 @@ impl Report {
             let message = format!("a broker has at most {MAX_PARTITIONS} partitions");
             return Err(ApiError::invalid("replicas", message));
         }
+        let saved = request.access.as_ref().and_then(|access| access.saved.as_ref());
+        if saved.is_some_and(|saved| saved.broker_ids.len() > MAX_BROKERS) {
+            return Err(ApiError::invalid("access", format!("a cluster has at most {MAX_BROKERS} brokers")));
+        }
         let replica = |held: wire::HeldReplica| {
             let state = match held.has_log {
                 false => ReplicaState::Nothing,
@@ -79,6 +85,7 @@ impl Report {
         };
         Ok(Report {
             epoch,
+            access: request.access,
             replicas: request.replicas.into_iter().map(replica).collect::<Result<_, ApiError>>()?,
             set_aside: request.set_aside.into_iter().map(aside_topic).collect::<Result<_, _>>()?,
         })

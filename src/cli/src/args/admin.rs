@@ -84,7 +84,7 @@ Brokers set data aside if the controllers were restored from an older backup or 
 pub enum SetAsideCommand {
     /// Restore topics with their ids, partitions, replicas and settings
     Restore {
-        /// Names or ids of the topics [default: all set-aside topics]
+        /// Names or ids of the topics, or @access for users, tokens, rules, roles and quotas [default: all set-aside topics]
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
         /// New name for the topic, if its old name is taken
@@ -96,7 +96,7 @@ pub enum SetAsideCommand {
     },
     /// Permanently delete the set-aside data of topics
     Delete {
-        /// Names or ids of the topics
+        /// Names or ids of the topics, or @access for users, tokens, rules, roles and quotas
         #[arg(value_name = "TOPIC", required = true)]
         topics: Vec<String>,
     },

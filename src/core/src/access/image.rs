@@ -4,7 +4,7 @@ use super::logins::Logins;
 use super::{
     AccessRule, AccessRules, Decision, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS,
     MAX_QUOTAS, MAX_ROLE_MEMBERS, MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE,
-    Operation, Principal, Quota, Resource, RoleMember, Token, TokenId, User,
+    Operation, Principal, Quota, Resource, Restoring, RoleMember, Token, TokenId, User,
 };
 use crate::metadata::Refusal;
 use crate::{ErrorCode, MetadataVersion};
@@ -42,7 +42,10 @@ pub enum AccessChange {
 /// Users, rules, roles, tokens and quotas at one version. A clone shares all data.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct AccessImage {
-    version: MetadataVersion,
+    pub(super) version: MetadataVersion,
+    /// See [`super::AccessStamp::generation`].
+    pub(super) generation: u64,
+    pub(super) restoring: Option<Restoring>,
     rules: AccessRules,
     /// The roles of each caller.
     roles: OrdMap<Principal, OrdSet<Principal>>,
@@ -285,6 +288,8 @@ impl AccessImage {
     pub(crate) fn to_stored(&self) -> StoredAccess {
         StoredAccess {
             version: self.version,
+            generation: self.generation,
+            restoring: self.restoring,
             rules: self.rules.iter().collect(),
             members: self.members().collect(),
             tokens: self.tokens.values().cloned().collect(),
@@ -295,7 +300,8 @@ impl AccessImage {
     }
 
     pub(crate) fn from_stored(stored: StoredAccess) -> AccessImage {
-        let mut image = AccessImage { version: stored.version, ..AccessImage::default() };
+        let StoredAccess { version, generation, restoring, .. } = stored;
+        let mut image = AccessImage { version, generation, restoring, ..AccessImage::default() };
         for rule in &stored.rules {
             image.rules.insert(rule);
         }
@@ -320,6 +326,10 @@ fn no_user(principal: &Principal) -> Refusal {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredAccess {
     version: MetadataVersion,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    generation: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    restoring: Option<Restoring>,
     #[serde(default)]
     rules: Vec<AccessRule>,
     #[serde(default)]
@@ -332,6 +342,10 @@ pub(crate) struct StoredAccess {
     users: Vec<Arc<User>>,
     #[serde(default)]
     logins: Vec<Arc<Token>>,
+}
+
+fn is_zero(generation: &u64) -> bool {
+    *generation == 0
 }
 
 impl StoredAccess {

@@ -3,7 +3,7 @@
 
 use super::history::LeadershipId;
 use super::image::Endpoint;
-use crate::access::AccessChange;
+use crate::access::{AccessChange, AccessRestore};
 use crate::config::Overrides;
 use crate::{
     BrokerEpoch, BrokerId, ClusterId, CoordinatorEpoch, CoordinatorId, ErrorCode, LeaderEpoch, LeaseEpoch,
@@ -73,6 +73,8 @@ pub enum Command {
     HandOverPartitions(HandOverPartitions),
     /// Changes access rules, roles and tokens: all of them, or none.
     ChangeAccess(Vec<AccessChange>),
+    /// Restores users, tokens, rules, roles and quotas from a broker's saved metadata.
+    RestoreAccess(AccessRestore),
 }
 
 /// See [`Command::InitCluster`].

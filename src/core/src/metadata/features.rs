@@ -35,6 +35,9 @@ pub const LARGE_CLUSTERS_LEVEL: u16 = 5;
 /// The first feature level with access rules, roles and tokens.
 pub const ACCESS_LEVEL: u16 = 6;
 
+/// The first feature level at which access data is restored from the brokers' saved metadata.
+pub const ACCESS_RESTORE_LEVEL: u16 = 7;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -44,6 +47,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "producers can use transactions",
     "a cluster can have 200,000 topics and 1,000,000 partitions instead of 20,000 and 100,000",
     "access rules, roles, tokens, passwords and quotas",
+    "access rules, roles, tokens, passwords and quotas are restored from what brokers have",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -132,6 +136,7 @@ impl Command {
             Command::BeginLeadership(_) | Command::Recovery(_) => 3,
             Command::HandOverPartitions(_) => HAND_OVER_LEVEL,
             Command::ChangeAccess(_) => ACCESS_LEVEL,
+            Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,
             // This command comes before the level that it sets. The proposer has checked that every process
             // supports that level.
             Command::FinalizeFeatureLevel(_) => 1,

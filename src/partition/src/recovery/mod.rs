@@ -5,7 +5,7 @@
 //!   start:  saved metadata ─► compared with the controllers' metadata
 //!            ├─► logs that have no place here: deleted if a command removed them, else set aside
 //!            └─► outdated metadata: reported to the controllers
-//!   later:  saved again after each change
+//!   later:  saved again after each change, but not while it has access data that the controllers lack
 //! ```
 
 mod held;

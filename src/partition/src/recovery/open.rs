@@ -36,6 +36,7 @@ pub fn first_metadata(
     image: &Arc<MetadataImage>,
     known: &PreviousMetadata,
 ) {
+    replicas.protect_saved_access(known.clone().if_other_history(image));
     replicas.remove_strays(image, known.image());
     replicas.reconcile(image, clock);
     replicas.logs().forget_missing();

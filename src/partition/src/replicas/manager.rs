@@ -14,6 +14,7 @@ use super::strays::{Verdict, judge, known_topic};
 use super::table::{Replica, Table, TopicReplicas};
 use super::{Assignment, Assignments, CatchUpCounts, Unreachable};
 use crate::errors;
+use crate::recovery::PreviousMetadata;
 use crate::topic_settings::{TopicSettings, log_config};
 use crate::trace::Tracing;
 use arc_swap::ArcSwap;
@@ -45,6 +46,8 @@ pub struct ReplicaManager {
     applied: Mutex<Arc<MetadataImage>>,
     /// The metadata version that is saved in the data directories.
     saved: Mutex<MetadataVersion>,
+    /// Metadata of another history, for as long as the data directories must keep it.
+    lost: Mutex<PreviousMetadata>,
     version: watch::Sender<MetadataVersion>,
     assignments: Arc<Assignments>,
     tracing: Tracing,
@@ -82,6 +85,7 @@ impl ReplicaManager {
             version: watch::Sender::new(empty.version()),
             applied: Mutex::new(empty),
             saved: Mutex::default(),
+            lost: Mutex::default(),
             assignments: Arc::default(),
             tracing: Tracing::of_process(env!("CARGO_PKG_NAME")),
             catch_up: Arc::default(),
@@ -229,12 +233,20 @@ impl ReplicaManager {
         self.delete_logs(&deleted);
     }
 
+    /// Keeps `lost` in the data directories until the controllers have its users, tokens, rules, roles and
+    /// quotas, or a user has given them up.
+    pub(crate) fn protect_saved_access(&self, lost: PreviousMetadata) {
+        *self.lost.lock().unwrap_or_else(PoisonError::into_inner) = lost;
+    }
+
     /// Saves the metadata that the partitions here have reached, unless it is saved already. Blocks for file
     /// I/O. Returns the number of partitions in that metadata.
     pub fn save_metadata(&self) -> usize {
         let image = Arc::clone(&self.applied.lock().unwrap_or_else(PoisonError::into_inner));
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
-        if image.version() > *saved {
+        let mut lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        if image.version() > *saved && !lost.image().is_some_and(|lost| image.lacks_access_of(lost)) {
+            *lost = PreviousMetadata::default();
             match self.logs.save_metadata(&encode_image(&image)) {
                 Ok(()) => *saved = image.version(),
                 Err(error) => tracing::warn!(%error, "the metadata could not be saved beside the logs"),

@@ -1,6 +1,7 @@
 //! `thalweg cluster set-aside`.
 
 use crate::args::SetAsideCommand;
+use crate::commands::access::say;
 use crate::connect::refused;
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
@@ -9,6 +10,7 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::SET_ASIDE_ACCESS;
 
 /// Lists, restores or deletes set-aside data.
 pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand>) -> Result<(), CliError> {
@@ -20,6 +22,15 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand
                 OutputFormat::Text => print_lines(text(&data)),
                 OutputFormat::Json => print_json(&data.iter().map(as_json).collect::<Value>()),
             }
+        }
+        Some(SetAsideCommand::Restore { topics, .. }) if topics == [SET_ASIDE_ACCESS] => {
+            let request = proto::RestoreSetAsideRequest { topics, ..Default::default() };
+            admin.restore_set_aside(request).await.map_err(|error| refused(error, None))?;
+            say(global, "users, tokens, rules, roles and quotas restored")
+        }
+        Some(SetAsideCommand::Delete { topics }) if topics == [SET_ASIDE_ACCESS] => {
+            admin.delete_set_aside(&topics).await.map_err(|error| refused(error, None))?;
+            say(global, "the saved users, tokens, rules, roles and quotas are given up")
         }
         Some(SetAsideCommand::Restore { topics, new_name, without_missing }) => {
             let (advice, is_named) = (advice_for_replaced(admin, &topics).await, !topics.is_empty());

@@ -71,7 +71,8 @@ pub fn apply(
         Command::BeginLeadership(command) => Ok(history::begin_leadership(image, *command, before)),
         Command::Recovery(command) => recovery::recover(image, command),
         Command::HandOverPartitions(command) => hand_over::hand_over(image, command),
-        Command::ChangeAccess(changes) => image.access.apply(index, changes).map(|()| Response::Done),
+        Command::ChangeAccess(changes) => image.access.change(index, changes).map(|()| Response::Done),
+        Command::RestoreAccess(step) => image.access.restore(index, step).map(|()| Response::Done),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the metadata through its public functions: commands go in, images come out.
 
+mod access_restore;
 mod balance;
 mod brokers;
 mod catalogue;
