@@ -4,6 +4,8 @@ mod bad_input;
 mod failover;
 mod full_disk;
 mod kills;
+mod lost_outcomes;
 mod observed;
 mod quick;
 mod takeover;
+mod whole;

@@ -36,11 +36,19 @@ pub enum FaultKind {
     ReadingOn,
     /// A link loses packets in one direction. The packets are sent again.
     LossyLink,
+    /// A derived file of a partition, such as an index, is lost, empty, cut, or has a flipped bit.
+    DerivedFile,
+    /// A replica that is not in sync becomes the leader of a topic with transactions.
+    UncleanElection,
+    /// All controllers lose their disks, and an operator restores the topics. Only in the profile `restores`.
+    LostControllers,
+    /// The disks of all controllers are replaced by older copies. Only in the profile `restores`.
+    OldControllers,
 }
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 15] = [
+    pub const ALL: [FaultKind; 19] = [
         FaultKind::LostFolder,
         FaultKind::LostNewestSegment,
         FaultKind::LostOlderSegment,
@@ -56,6 +64,10 @@ impl FaultKind {
         FaultKind::RecreatedTopic,
         FaultKind::ReadingOn,
         FaultKind::LossyLink,
+        FaultKind::DerivedFile,
+        FaultKind::UncleanElection,
+        FaultKind::LostControllers,
+        FaultKind::OldControllers,
     ];
 
     /// Returns the name for `THALWEG_SIM_FAULTS`.
@@ -76,6 +88,10 @@ impl FaultKind {
             FaultKind::RecreatedTopic => "topic-anew",
             FaultKind::ReadingOn => "reading-on",
             FaultKind::LossyLink => "lossy-link",
+            FaultKind::DerivedFile => "derived-file",
+            FaultKind::UncleanElection => "unclean-election",
+            FaultKind::LostControllers => "lost-controllers",
+            FaultKind::OldControllers => "old-controllers",
         }
     }
 

@@ -70,7 +70,8 @@ fn one_run() {
     plan.brokers = number("THALWEG_SIM_BROKERS").map_or(plan.brokers, |brokers| brokers as usize);
     plan.controllers = number("THALWEG_SIM_CONTROLLERS").map_or(plan.controllers, |number| number as usize);
     if let Ok(name) = env::var("THALWEG_SIM_PROFILE") {
-        plan.profile = Profile::named(&name).expect("mixed, blackouts, volumes, coordinators or files");
+        plan.profile =
+            Profile::named(&name).expect("mixed, blackouts, volumes, coordinators, files or restores");
     }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
     let show = env::var("THALWEG_SIM_SHOW").map_or(LevelFilter::OFF, |text| text.parse().expect("a level"));
@@ -116,11 +117,11 @@ fn a_few_seeds_show_no_anomaly() {
     run_briefly([2, 5], Duration::from_secs(20));
 }
 
-/// Six consecutive seeds have all profiles.
+/// These seeds have all profiles.
 #[test]
 #[ignore = "slow"]
 fn a_seed_of_each_profile_shows_no_anomaly() {
-    run_briefly(6..=11, Duration::from_secs(60));
+    run_briefly([4, 6, 7, 8, 9, 11], Duration::from_secs(60));
 }
 
 /// The same seed must give the same run, including every network segment and log line.

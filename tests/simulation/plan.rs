@@ -1,6 +1,7 @@
 //! The parameters of a run. They determine everything else.
 
 use crate::kinds::FaultKind;
+use crate::run_state::{PASSING, Topic, UNCLEAN};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -17,11 +18,20 @@ pub enum Profile {
     Coordinators,
     /// Mostly the kinds of kinds.rs, such as damaged files.
     Files,
+    /// All faults, and controllers that are lost or restored. Deleted topics and rights may come back then, so
+    /// nobody deletes any.
+    Restores,
 }
 
 impl Profile {
-    const ALL: [Profile; 5] =
-        [Profile::Mixed, Profile::Blackouts, Profile::Volumes, Profile::Coordinators, Profile::Files];
+    const ALL: [Profile; 6] = [
+        Profile::Mixed,
+        Profile::Blackouts,
+        Profile::Volumes,
+        Profile::Coordinators,
+        Profile::Files,
+        Profile::Restores,
+    ];
 
     /// Returns the profile with this name.
     pub fn named(name: &str) -> Option<Profile> {
@@ -35,6 +45,7 @@ impl Profile {
             Profile::Volumes => "volumes",
             Profile::Coordinators => "coordinators",
             Profile::Files => "files",
+            Profile::Restores => "restores",
         }
     }
 }
@@ -89,6 +100,7 @@ impl Plan {
     pub fn of_set(seed: u64, kinds: Vec<FaultKind>) -> Plan {
         let profile = match seed % 6 {
             1 if !kinds.is_empty() => Profile::Files,
+            _ if matches!(seed % 24, 4 | 14 | 16) => Profile::Restores,
             0 => Profile::Volumes,
             3 => Profile::Coordinators,
             5 => Profile::Blackouts,
@@ -97,6 +109,20 @@ impl Plan {
         // Some runs have no groups, which takes half the time. Every profile has runs with transactions.
         let (groups, transactions) = (seed % 3 != 1, (seed + seed / 6).is_multiple_of(2));
         Plan { profile, kinds, groups, transactions, ..Plan::new(seed) }
+    }
+
+    /// Returns whether topics are deleted and created again.
+    pub fn recreates_topics(&self) -> bool {
+        let is_enabled =
+            self.kinds.iter().any(|kind| matches!(kind, FaultKind::RecreatedTopic | FaultKind::ReadingOn));
+        is_enabled && self.profile != Profile::Restores
+    }
+
+    /// Returns the topics besides the usual ones to which transactions write.
+    pub fn side_topics(&self) -> Vec<Topic> {
+        let unclean = self.kinds.contains(&FaultKind::UncleanElection).then_some(UNCLEAN);
+        let passing = self.recreates_topics().then_some(PASSING);
+        unclean.into_iter().chain(passing).filter(|_| self.transactions).collect()
     }
 
     /// Encodes the plan as one line, for a child process.

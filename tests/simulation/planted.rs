@@ -31,6 +31,8 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::ReadsSkipGaps => (Profile::Files, &[FaultKind::LostOlderSegment]),
         Bug::DamageIsServed => (Profile::Files, &[FaultKind::FlippedBit, FaultKind::ZeroedPage]),
         Bug::RetentionTrustsClocks => (Profile::Files, &[FaultKind::WrongClock]),
+        Bug::TrustsAbortIndex => (Profile::Files, &[FaultKind::DerivedFile]),
+        Bug::LostMarkerStays | Bug::NextMarkerDecides => (Profile::Files, &[FaultKind::UncleanElection]),
         Bug::TokenIsEnough => (Profile::Mixed, &[]),
         Bug::MarkerBeforeDecision | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
         Bug::WriteWithoutJoining
@@ -60,5 +62,8 @@ pub fn needs_transactions(bug: Bug) -> bool {
             | Bug::OffsetsBeforeCommit
             | Bug::ReadsOpenTransactions
             | Bug::RepeatedCommitEndsNext
+            | Bug::TrustsAbortIndex
+            | Bug::LostMarkerStays
+            | Bug::NextMarkerDecides
     )
 }

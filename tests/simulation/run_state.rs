@@ -52,6 +52,11 @@ pub const ORDERS: Topic = Topic { name: "orders", partitions: 2, min_insync: 2 }
 /// The topic with the copies.
 pub const RESULTS: Topic = Topic { name: "results", partitions: 2, min_insync: 2 };
 
+/// A topic with transactions that allows unclean elections. It has two replicas, and may lose records.
+pub const UNCLEAN: Topic = Topic { name: "unclean", partitions: 3, min_insync: 1 };
+/// A topic with transactions that is deleted and created again.
+pub const PASSING: Topic = Topic { name: "passing", partitions: 2, min_insync: 2 };
+
 /// A consumer group of the simulation.
 #[derive(Debug, Clone, Copy)]
 pub struct GroupPlan {
@@ -110,6 +115,8 @@ pub struct RunState {
     pub lives: RefCell<Lives>,
     /// The events of the topics with transactions.
     pub transactions: RefCell<Transactions>,
+    /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
+    pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
     pub rights: RefCell<Vec<checker::Anomaly>>,
     /// Number of producers that still copy records.
@@ -124,7 +131,7 @@ pub struct RunState {
 
 impl RunState {
     /// Creates the state of a new run.
-    pub fn new(dice: Dice) -> RunState {
+    pub fn new(dice: Dice, side_topics: Vec<Topic>) -> RunState {
         RunState {
             phase: Cell::new(Phase::Setup),
             next_process: Cell::new(1),
@@ -134,6 +141,7 @@ impl RunState {
             history: RefCell::default(),
             lives: RefCell::default(),
             transactions: RefCell::default(),
+            side_topics,
             rights: RefCell::default(),
             copying: Cell::new(0),
             copied: Cell::new(false),

@@ -29,7 +29,9 @@ pub use servers::{
     BrokerArgs, ControllerArgs, CoordinatorArgs, DevArgs, SETTINGS_FILE, ServerArgs, WITH_SETTINGS_FILE,
 };
 pub use tls::{CertArgs, CertCommand, CertTarget, TlsMode};
-pub use transactions::{AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg};
+pub use transactions::{
+    AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg,
+};
 pub use users::{LoginArgs, PasswordArgs, UserArgs, UserCommand};
 
 use crate::commands::health::HealthArgs;

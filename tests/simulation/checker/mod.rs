@@ -13,6 +13,7 @@ mod group_tests;
 mod groups;
 mod history;
 mod lives;
+mod side;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -25,4 +26,5 @@ pub use check_groups::behind;
 pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};
+pub use side::SideReading;
 pub use transactions::{TransactionId, Transactions, WriteId};

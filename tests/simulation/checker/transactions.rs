@@ -14,11 +14,12 @@ use super::anomaly::{Anomaly, Kind};
 use super::check::check;
 use super::history::{At, Drain, History, Outcome, Partition, Poll, Process, Send, Value};
 use super::lives::send as new_send;
+use super::side::Side;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a transaction in the recorded events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TransactionId(usize);
+pub struct TransactionId(pub(super) usize);
 
 /// Identifies a record of a transaction in the recorded events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +79,8 @@ pub struct Transactions {
     pub committed: Readings,
     /// What readers with `read_uncommitted` have received.
     pub uncommitted: Readings,
+    /// The events of the side topics.
+    pub side: Side,
 }
 
 /// Recording.
@@ -159,7 +162,24 @@ impl Transactions {
         self.early_reads(&mut found);
         self.torn(&mut found);
         self.copied_once(&mut found);
+        found.extend(self.side.check(&self.outcomes()));
         found
+    }
+
+    /// Returns for each transaction whether it is committed. Where its producer does not know, its records tell.
+    fn outcomes(&self) -> Vec<Option<bool>> {
+        let drains = &self.committed.drains;
+        let values: BTreeSet<Value> =
+            drains.iter().flat_map(|drain| drain.records.iter().map(|(_, value)| *value)).collect();
+        let is_complete = drains.iter().all(|drain| drain.complete);
+        let outcome = |transaction: &Transaction| match transaction.end {
+            End::Aborted => Some(false),
+            End::Committed { .. } => Some(true),
+            End::Unknown { .. } => {
+                is_complete.then(|| transaction.sends.iter().any(|send| values.contains(&send.value)))
+            }
+        };
+        self.transactions.iter().map(outcome).collect()
     }
 
     /// Returns the log that readers of one isolation level see.

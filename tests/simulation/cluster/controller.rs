@@ -1,10 +1,12 @@
 //! A simulated controller: the real service, with its Raft log on an in-memory disk.
 
 use crate::net::{self, ADDRESS};
+use std::cell::RefCell;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 use thalweg_controller::{Controller, ControllerConfig, ControllerSeams, ControllerStore, Voter};
-use thalweg_core::NodeId;
+use thalweg_core::{ClusterId, NodeId};
 use thalweg_raft::MemDisk;
 use thalweg_runtime::Shutdown;
 use tokio::time::sleep;
@@ -26,14 +28,34 @@ pub struct ControllerNode {
     endpoints: Vec<String>,
     /// Replication factor of the internal topics.
     internal_replicas: i32,
-    disk: MemDisk,
+    disk: Rc<RefCell<MemDisk>>,
+    /// The cluster that it founds again, after a loss of all disks.
+    cluster_id: Rc<RefCell<Option<ClusterId>>>,
 }
 
 impl ControllerNode {
     /// Creates a controller. All founding controllers get the same endpoints; its own endpoint is number
     /// `id`, counted from 1. `internal_replicas` is the replication factor of internal topics.
     pub fn new(id: u64, name: String, endpoints: Vec<String>, internal_replicas: i32) -> ControllerNode {
-        ControllerNode { id, name, endpoints, internal_replicas, disk: MemDisk::new() }
+        ControllerNode {
+            id,
+            name,
+            endpoints,
+            internal_replicas,
+            disk: Rc::default(),
+            cluster_id: Rc::default(),
+        }
+    }
+
+    /// Returns a copy of the disk.
+    pub fn copy_disk(&self) -> MemDisk {
+        self.disk.borrow().copy()
+    }
+
+    /// Gives the stopped controller of this cluster another disk.
+    pub fn replace_disk(&self, disk: MemDisk, cluster_id: Option<ClusterId>) {
+        self.disk.replace(disk);
+        self.cluster_id.replace(cluster_id);
     }
 
     /// Runs the process, and restarts it whenever it ends by itself.
@@ -57,13 +79,14 @@ impl ControllerNode {
             offsets_topic_replication_factor: self.internal_replicas,
             transactions_topic_partitions: TRANSACTIONS_PARTITIONS,
             transactions_topic_replication_factor: self.internal_replicas,
+            cluster_id: self.cluster_id.borrow().clone(),
             ..ControllerConfig::new(NodeId(self.id), voters.collect(), PathBuf::from("/data"))
         };
         let seams = ControllerSeams {
             dialer: net::dialer(),
             incoming: net::listen(PORT).await.map_err(|error| text(&error))?,
             address: (ADDRESS, PORT).into(),
-            store: ControllerStore::Memory(self.disk.clone()),
+            store: ControllerStore::Memory(self.disk.borrow().clone()),
         };
         let controller =
             Controller::start_with(config, seams, Shutdown::new()).await.map_err(|e| text(&e))?;

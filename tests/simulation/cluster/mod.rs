@@ -10,9 +10,8 @@ pub use broker::BrokerNode;
 pub use roster::{NodeKind, Roster};
 
 use crate::dice::Dice;
-use crate::kinds::FaultKind;
-use crate::plan::Plan;
-use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS};
+use crate::plan::{Plan, Profile};
+use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
 use crate::workload::{self, read::View};
 use controller::ControllerNode;
 use coordinator::CoordinatorNode;
@@ -23,8 +22,9 @@ use std::time::Duration;
 use thalweg_core::BrokerEpoch;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
+use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_log::storage::SimStorage;
+use thalweg_raft::MemDisk;
 
 /// The simulated network and its hosts.
 pub type Sim = turmoil::Sim<'static>;
@@ -47,6 +47,10 @@ pub struct Cluster {
     sim: Sim,
     roster: Roster,
     brokers: BTreeMap<String, BrokerNode>,
+    /// The controllers, each with the last copy of its disk.
+    controllers: Vec<(ControllerNode, MemDisk)>,
+    /// The topics that must exist, besides the internal ones.
+    topics: Vec<Topic>,
 }
 
 impl Cluster {
@@ -66,9 +70,11 @@ impl Cluster {
         let voters: Vec<String> = (1..=plan.controllers).map(|id| format!("controller-{id}")).collect();
         let endpoints: Vec<String> =
             voters.iter().map(|name| format!("{name}:{}", controller::PORT)).collect();
+        let mut controllers = Vec::new();
         for (index, name) in voters.iter().enumerate() {
             let replicas = plan.brokers.min(3) as i32;
             let node = ControllerNode::new(index as u64 + 1, name.clone(), endpoints.clone(), replicas);
+            controllers.push((node.clone(), MemDisk::new()));
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name.clone(), NodeKind::Controller);
         }
@@ -96,16 +102,17 @@ impl Cluster {
                 brokers: brokers.values().cloned().collect(),
                 groups: plan.groups,
                 transactions: plan.transactions,
-                recreated_topic: plan
-                    .kinds
-                    .iter()
-                    .any(|kind| matches!(kind, FaultKind::RecreatedTopic | FaultKind::ReadingOn)),
+                recreated_topic: plan.recreates_topics(),
+                restores: plan.profile == Profile::Restores,
                 index,
             };
             sim.client(name.as_str(), work.run());
             roster.add(name, NodeKind::Client);
         }
-        Cluster { sim, roster, brokers }
+        let with_transactions = TRANSACTION_TOPICS.into_iter().filter(|_| plan.transactions);
+        let unclean = plan.side_topics().into_iter().filter(|topic| topic.name == UNCLEAN.name);
+        let topics = TOPICS.into_iter().chain(with_transactions).chain(unclean).collect();
+        Cluster { sim, roster, brokers, controllers, topics }
     }
 
     /// Runs one step of simulated time.
@@ -132,6 +139,20 @@ impl Cluster {
     /// Replaces the disk of a broker with an empty one. The broker must be stopped.
     pub fn replace_disk(&self, broker: &str, seed: u64) {
         self.broker(broker).replace_disk(seed);
+    }
+
+    /// Copies the disks of all controllers.
+    pub fn copy_controllers(&mut self) {
+        self.controllers.iter_mut().for_each(|(node, copy)| *copy = node.copy_disk());
+    }
+
+    /// Kills all controllers, and replaces their disks by empty ones or by the copies.
+    pub fn replace_controllers(&mut self, are_empty: bool) {
+        let cluster_id = self.image().and_then(|image| image.cluster_id().cloned());
+        self.roster.of(NodeKind::Controller).iter().for_each(|node| self.crash(node));
+        for (node, copy) in &self.controllers {
+            node.replace_disk(if are_empty { MemDisk::new() } else { copy.copy() }, cluster_id.clone());
+        }
     }
 
     /// Sets the error of a broker's clock in milliseconds.
@@ -173,11 +194,12 @@ impl Cluster {
         self.brokers.values().all(|broker| {
             let Some(running) = broker.running() else { return false };
             let image = running.metadata.snapshot();
-            let ours = TOPICS.iter().chain(&TRANSACTION_TOPICS).map(|topic| topic.name);
-            ours.chain([OFFSETS_TOPIC, TRANSACTIONS_TOPIC]).all(|topic| {
-                let partitions = image.topic(topic).map(|topic| topic.partitions.as_slice());
-                partitions.unwrap_or_default().iter().all(|one| one.isr.len() == self.brokers.len().min(3))
-            })
+            let is_in_sync =
+                |topic: &TopicImage| topic.partitions.iter().all(|one| one.isr.len() == one.replicas.len());
+            let internal =
+                [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().filter_map(|topic| image.topic(topic));
+            self.topics.iter().all(|topic| image.topic(topic.name).is_some_and(|topic| is_in_sync(topic)))
+                && internal.into_iter().all(|topic| is_in_sync(topic))
         })
     }
 
@@ -215,12 +237,15 @@ struct Work {
     transactions: bool,
     /// Whether a topic is deleted and created again.
     recreated_topic: bool,
+    /// Whether controllers are lost or restored.
+    restores: bool,
     index: usize,
 }
 
 impl Work {
     async fn run(self) -> turmoil::Result {
-        let Work { run_state, bootstrap, brokers, groups, transactions, recreated_topic, index } = self;
+        let Work { run_state, bootstrap, brokers, groups, transactions, recreated_topic, restores, index } =
+            self;
         let (first, nodes, brokers) = (index == 1, brokers.clone(), brokers.len());
         if first {
             workload::create_topics(&run_state, &bootstrap, brokers, transactions).await;
@@ -234,7 +259,9 @@ impl Work {
             workload::consume(&run_state, &bootstrap, index);
         }
         let mut others = Vec::new();
-        if first {
+        if first && restores {
+            tokio::task::spawn_local(workload::restore_topics(bootstrap.clone()));
+        } else if first {
             let rights = workload::rights::change_and_use(Rc::clone(&run_state), bootstrap.clone(), nodes);
             others.push(tokio::task::spawn_local(rights));
         }

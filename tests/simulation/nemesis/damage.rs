@@ -13,7 +13,8 @@ const DATA: &str = "/data";
 const PAGE: u64 = 4096;
 
 /// The kinds of faults that damage files.
-pub const KINDS: [FaultKind; 10] = [
+pub const KINDS: [FaultKind; 11] = [
+    FaultKind::DerivedFile,
     FaultKind::LostFolder,
     FaultKind::LostNewestSegment,
     FaultKind::LostOlderSegment,
@@ -43,6 +44,9 @@ pub fn damage(
     if matches!(kind, FaultKind::OldCopy | FaultKind::OldCopyLeads) {
         disk.restore(copy?);
         return Some("the whole disk".to_owned());
+    }
+    if kind == FaultKind::DerivedFile {
+        return damage_derived(disk, dice).expect("the files are there");
     }
     let mut folders: Vec<PathBuf> =
         all_partitions().map(|(_, topic, index)| Path::new(DATA).join(format!("{topic}-{index}"))).collect();
@@ -98,15 +102,45 @@ fn damage_one(
         | FaultKind::WrongClock
         | FaultKind::RecreatedTopic
         | FaultKind::ReadingOn
+        | FaultKind::DerivedFile
+        | FaultKind::UncleanElection
+        | FaultKind::LostControllers
+        | FaultKind::OldControllers
         | FaultKind::LossyLink => return None,
     })
+}
+
+/// Damages a third of the files besides the segments, in all partitions. They can all be built again.
+fn damage_derived(disk: &SimStorage, dice: &mut Dice) -> io::Result<Option<String>> {
+    const DERIVED: [&str; 4] = ["index", "snapshot", "leader-epoch-checkpoint", "partition.metadata"];
+    let mut done = Vec::new();
+    for (_, topic, index) in all_partitions() {
+        let folder = Path::new(DATA).join(format!("{topic}-{index}"));
+        let mut names: Vec<String> =
+            disk.list(&folder).unwrap_or_default().into_iter().map(|entry| entry.name).collect();
+        names.retain(|name| DERIVED.iter().any(|end| name.ends_with(end)));
+        names.sort();
+        for path in names.iter().map(|name| folder.join(name)) {
+            let len = disk.open(&path, OpenMode::Read)?.len()?;
+            match dice.below(12) {
+                _ if len == 0 => continue,
+                0 => disk.lose(&path)?,
+                1 => disk.cut(&path, 0)?,
+                2 => disk.cut(&path, dice.below(len))?,
+                3 => disk.flip_bit(&path, dice.below(len), dice.below(8) as u8)?,
+                _ => continue,
+            }
+            done.push(path.display().to_string());
+        }
+    }
+    Ok(Some(done.join(", ")).filter(|done| !done.is_empty()))
 }
 
 /// Deletes a segment, with or without its indexes.
 fn lose(disk: &SimStorage, segment: &Segment, dice: &mut Dice) -> io::Result<String> {
     disk.lose(&segment.path)?;
     if dice.chance(50) {
-        for index in ["index", "timeindex"] {
+        for index in ["index", "timeindex", "txnindex"] {
             let path = segment.path.with_extension(index);
             if disk.exists(&path)? {
                 disk.lose(&path)?;

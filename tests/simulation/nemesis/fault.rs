@@ -11,6 +11,8 @@ use std::time::Duration;
 const KINDS_PERCENT: u64 = 12;
 /// The same for the profile with many damaged files.
 const FILES_PERCENT: u64 = 60;
+/// Percentage of faults that replace the disks of the controllers, in the profile for these.
+const RESTORES_PERCENT: u64 = 40;
 /// Percentage of file damages during which all brokers are down.
 const DAMAGED_LAST_PERCENT: u64 = 35;
 /// Percentage of the faults of coordinators that are [`Fault::LostStateWrites`], in runs with transactions.
@@ -141,6 +143,22 @@ pub enum Fault {
         /// The broker that is killed after that.
         next: String,
     },
+    /// A broker is killed, and returns at the moment when another one is killed. Partitions of these two that allow
+    /// unclean elections lose what was written in between.
+    Alternate {
+        /// The broker that is killed first.
+        node: String,
+        /// The broker that is killed when the first one returns.
+        next: String,
+    },
+    /// The disks of all controllers are copied when the fault begins. At its end the copies replace the disks, by
+    /// [`Fault::ReplacedControllers`].
+    CopiedControllers,
+    /// All controllers are killed, and start again with other disks.
+    ReplacedControllers {
+        /// Whether the disks are empty. Otherwise they are the copies.
+        are_empty: bool,
+    },
     /// A broker's clock is wrong.
     WrongClock {
         /// The broker.
@@ -185,6 +203,15 @@ impl Fault {
     /// Chooses a random fault.
     pub fn draw(dice: &mut Dice, scene: Scene<'_>) -> Option<Fault> {
         let Scene { roster, profile, kinds, transactions, down, calm, whole, busiest } = scene;
+        if profile == Profile::Restores && whole && dice.chance(RESTORES_PERCENT) {
+            let kind = *dice.pick(&[FaultKind::LostControllers, FaultKind::OldControllers]);
+            let lost = Fault::ReplacedControllers { are_empty: true };
+            return kinds.contains(&kind).then_some(if kind == FaultKind::LostControllers {
+                lost
+            } else {
+                Fault::CopiedControllers
+            });
+        }
         let share = if profile == Profile::Files { FILES_PERCENT } else { KINDS_PERCENT };
         if !kinds.is_empty() && dice.chance(share) {
             let kind = *dice.pick(kinds);
@@ -300,6 +327,12 @@ impl Fault {
             }
             // The workload deletes and creates the topics itself.
             FaultKind::RecreatedTopic | FaultKind::ReadingOn => None,
+            // These have their own share.
+            FaultKind::LostControllers | FaultKind::OldControllers => None,
+            FaultKind::UncleanElection => {
+                let (node, next) = Fault::one_and_next(dice, &brokers, None)?;
+                scene.down.is_empty().then_some(Fault::Alternate { node, next })
+            }
             kind => {
                 debug_assert!(damage::KINDS.contains(&kind));
                 // Otherwise the damaged files could be the only copy.

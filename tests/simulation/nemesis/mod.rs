@@ -39,6 +39,8 @@ const GIVEN_UP: (Duration, Duration) = (Duration::from_secs(12), Duration::from_
 const COPY_AGE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(20));
 /// How much later the other brokers start.
 const OTHERS_LATER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
+/// How long the second broker of [`Fault::Alternate`] is down. This is longer than its session.
+const ALTERNATE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
 /// A failing disk refuses up to this many writes to segments.
 const MAX_FAILED_WRITES: u64 = 100;
 /// Percentage of faults that ignore whether a majority remains.
@@ -132,6 +134,14 @@ impl Nemesis {
                     let until = now + self.lasts();
                     self.begin(Fault::Kill { node }, now, until, cluster);
                 }
+                Fault::Alternate { next: node, .. } => {
+                    let until = now + self.dice.time(ALTERNATE.0, ALTERNATE.1);
+                    self.begin(Fault::Kill { node }, now, until, cluster);
+                }
+                Fault::CopiedControllers if self.active.is_empty() && self.is_whole(cluster) => {
+                    let until = now + self.lasts();
+                    self.begin(Fault::ReplacedControllers { are_empty: false }, now, until, cluster);
+                }
                 Fault::Damaged { next: node, .. } => {
                     let crash = now + AFTER_VOLUME;
                     let until = crash + self.lasts();
@@ -155,7 +165,10 @@ impl Nemesis {
                 return;
             }
             // A wrong behaviour of these two nodes is visible only while clients can reach them.
-            if self.active.iter().any(|one| matches!(one.fault, Fault::ShardTakeover { .. })) {
+            // Controllers without their disks must not be started early.
+            if self.active.iter().any(|one| {
+                matches!(one.fault, Fault::ShardTakeover { .. } | Fault::ReplacedControllers { .. })
+            }) {
                 return;
             }
             let down: Vec<String> = self.active.iter().flat_map(|one| takes_down(&one.fault)).collect();
@@ -241,9 +254,12 @@ impl Nemesis {
         self.injected += 1;
         let (mut crash_by, mut crash_after) = (None, None);
         match &fault {
-            Fault::Kill { .. } | Fault::PowerCut { .. } | Fault::Blackout { .. } => {
-                self.crash(&fault, cluster)
-            }
+            Fault::CopiedControllers => cluster.copy_controllers(),
+            Fault::ReplacedControllers { are_empty } => cluster.replace_controllers(*are_empty),
+            Fault::Kill { .. }
+            | Fault::Alternate { .. }
+            | Fault::PowerCut { .. }
+            | Fault::Blackout { .. } => self.crash(&fault, cluster),
             Fault::LostVolume { node, .. } => {
                 crash_after = cluster.epoch_of(node).map(|epoch| (node.clone(), epoch));
                 self.crash(&fault, cluster);
@@ -337,6 +353,7 @@ impl Nemesis {
         match fault {
             // A process that loses its disk closes its connections, so that it can register again soon.
             Fault::Kill { node }
+            | Fault::Alternate { node, .. }
             | Fault::DiskFails { node }
             | Fault::LostVolume { node, .. }
             | Fault::Damaged { node, .. }
@@ -365,10 +382,14 @@ impl Nemesis {
         tracing::info!(target: "thalweg_simulation", ?fault, "fault ends");
         match fault {
             Fault::Kill { node }
+            | Fault::Alternate { node, .. }
             | Fault::LostVolume { node, .. }
             | Fault::Damaged { node, .. }
             | Fault::DamagedLast { node, .. } => cluster.start(node),
-            Fault::Copied { .. } => {}
+            Fault::Copied { .. } | Fault::CopiedControllers => {}
+            Fault::ReplacedControllers { .. } => {
+                cluster.roster().of(NodeKind::Controller).iter().for_each(|node| cluster.start(node));
+            }
             Fault::WrongClock { node, .. } => cluster.set_clock(node, 0),
             Fault::Lossy { from, to, .. } => self.links.lose_no_packets(from, to, cluster.sim()),
             Fault::DiskFails { node } => {
@@ -413,6 +434,7 @@ fn takes_down(fault: &Fault) -> Vec<String> {
         | Fault::DamagedLast { node, .. } => vec![node.clone()],
         Fault::Blackout { nodes } => nodes.clone(),
         Fault::LostVolume { node, next }
+        | Fault::Alternate { node, next }
         | Fault::Damaged { node, next, .. }
         | Fault::Copied { node, next, .. } => vec![node.clone(), next.clone()],
         // Other faults must not kill these nodes: one must keep running, and the other must take over.

@@ -1,11 +1,11 @@
-//! Creates the topics of a run.
+//! Creates the topics of a run, and restores them.
 
 use super::connect;
-use crate::run_state::{RunState, TOPICS, TRANSACTION_TOPICS};
+use crate::run_state::{RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_client::{Client, NewTopic};
+use thalweg_client::{Client, NewTopic, proto};
 use thalweg_core::ErrorCode;
 use tokio::time::sleep;
 
@@ -19,19 +19,37 @@ pub async fn create_topics(
     let client = connect(bootstrap).await;
     let replicas = brokers.min(3) as i32;
     let more = TRANSACTION_TOPICS.into_iter().filter(|_| transactions);
-    for topic in TOPICS.into_iter().chain(more) {
-        while !create(&client, topic.name, topic.partitions, topic.min_insync.min(replicas as u32), replicas)
-            .await
-        {
+    for topic in TOPICS.into_iter().chain(more).chain(run_state.side_topics.iter().copied()) {
+        while !create(&client, topic, replicas).await {
             sleep(Duration::from_millis(500)).await;
         }
     }
     tracing::info!(target: "thalweg_simulation", now = ?run_state.now(), "topics created");
 }
 
-async fn create(client: &Client, name: &str, partitions: u32, min_insync: u32, replicas: i32) -> bool {
+/// Restores topics that the metadata has lost, as an operator does. Does not end.
+pub async fn restore_topics(bootstrap: Vec<String>) {
+    let admin = connect(&bootstrap).await.admin();
+    loop {
+        sleep(Duration::from_secs(5)).await;
+        if admin.list_set_aside().await.is_ok_and(|data| !data.is_empty()) {
+            let restored = admin.restore_set_aside(proto::RestoreSetAsideRequest::default()).await;
+            tracing::info!(target: "thalweg_simulation", ?restored, "restore");
+        }
+    }
+}
+
+/// Tries once to create a topic with at most this many replicas. Returns whether it exists.
+pub(super) async fn create(
+    client: &Client,
+    Topic { name, partitions, min_insync }: Topic,
+    replicas: i32,
+) -> bool {
+    let is_unclean = name == UNCLEAN.name;
+    let replicas = if is_unclean { replicas.min(2) } else { replicas };
     let configs = BTreeMap::from([
-        ("min.insync.replicas".to_owned(), min_insync.to_string()),
+        ("min.insync.replicas".to_owned(), min_insync.min(replicas as u32).to_string()),
+        ("unclean.leader.election.enable".to_owned(), is_unclean.to_string()),
         // Short-lived segments, so that segments roll and are synced during the run.
         ("segment.ms".to_owned(), "20000".to_owned()),
     ]);

@@ -10,7 +10,7 @@ pub mod recreated_topic;
 pub mod rights;
 pub mod transactions;
 
-pub use admin::create_topics;
+pub use admin::{create_topics, restore_topics};
 pub use drain::drain;
 pub use group::{consume, settle};
 pub use produce::produce;

@@ -88,7 +88,7 @@ async fn settle(node: &Node, open: &[&Open], are_all: bool) {
 async fn apply(node: &Node, open: &Open, found: internal::FoundOutcome) -> Result<(), ApiError> {
     let Open { who, at, .. } = open;
     if let Ok(outcome) = check::outcome(found.outcome)
-        && !planted(Bug::LostMarkerStays)
+        && !(planted(Bug::LostMarkerStays) || planted(Bug::NextMarkerDecides))
     {
         open::end(node, &step(), open, outcome).await?;
         tracing::info!(id = found.transactional_id, producer = %who, partition = %at, ?outcome, "wrote a missing marker");

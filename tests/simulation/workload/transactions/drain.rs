@@ -1,7 +1,7 @@
 //! After all faults have ended: waits until all records are copied, and reads the topics with transactions
 //! from start to end, with both isolation levels.
 
-use super::GROUP;
+use super::{GROUP, side};
 use crate::checker::{Drain, Partition, Value};
 use crate::run_state::{ORDERS, RESULTS, RunState, Topic, partitions_of};
 use crate::workload::api::{Api, deadline};
@@ -14,7 +14,7 @@ use thalweg_proto::ApiError;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Time limit for reading a partition. It is longer than the timeout of any transaction.
-const READ_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const READ_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit for copying all records.
 const COPY_LIMIT: Duration = Duration::from_secs(90);
 /// Time between two attempts.
@@ -43,6 +43,7 @@ pub async fn drain(run_state: &Rc<RunState>, bootstrap: &[String]) {
         .map(|(partition, ..)| (partition, offsets.get(&partition).copied().unwrap_or(0)));
     run_state.transactions.borrow_mut().offsets = of_originals.collect();
     drain_topic(run_state, &api, RESULTS).await;
+    side::drain(run_state, bootstrap).await;
 }
 
 /// Returns the offset after the last committed record of each partition.
@@ -51,7 +52,8 @@ async fn drain_topic(run_state: &RunState, api: &Api, topic: Topic) -> Vec<(Part
     for (partition, name, index) in partitions_of(topic) {
         for view in [View::Uncommitted, View::Committed] {
             let mut records = Vec::new();
-            let complete = timeout(READ_LIMIT, read_all(api, name, index, view, &mut records)).await.is_ok();
+            let complete =
+                timeout(READ_LIMIT, read_all(api, (name, &[]), index, view, &mut records)).await.is_ok();
             if view == View::Committed {
                 ends.push((partition, records.last().map_or(0, |(offset, _)| offset + 1)));
             }
@@ -64,8 +66,14 @@ async fn drain_topic(run_state: &RunState, api: &Api, topic: Topic) -> Vec<(Part
     ends
 }
 
-/// Reads up to the high watermark at the time of the call.
-async fn read_all(api: &Api, topic: &str, index: i32, view: View, into: &mut Vec<(i64, Value)>) {
+/// Reads up to the high watermark at the time of the call. The topic's id may be empty.
+pub(super) async fn read_all(
+    api: &Api,
+    (topic, id): (&str, &[u8]),
+    index: i32,
+    view: View,
+    into: &mut Vec<(i64, Value)>,
+) {
     let end = loop {
         match high_watermark(api, topic, index).await {
             Ok(end) => break end,
@@ -77,7 +85,7 @@ async fn read_all(api: &Api, topic: &str, index: i32, view: View, into: &mut Vec
     };
     let mut next = 0;
     while next < end {
-        match fetch(api, topic, index, view, next).await {
+        match fetch(api, (topic, id), index, view, next).await {
             Ok(Some(data)) => {
                 into.extend(records_of(&data));
                 next = data.next_offset;
@@ -115,7 +123,7 @@ fn checked(api: &Api, error: Option<&proto::Error>) -> Result<(), ApiError> {
 
 async fn fetch(
     api: &Api,
-    topic: &str,
+    (topic, id): (&str, &[u8]),
     index: i32,
     view: View,
     offset: i64,
@@ -125,6 +133,7 @@ async fn fetch(
             topic: topic.to_owned(),
             partition: index,
             offset,
+            topic_id: id.to_vec().into(),
             ..Default::default()
         }],
         max_wait_ms: Some(FETCH_MS),

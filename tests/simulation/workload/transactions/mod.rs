@@ -6,6 +6,7 @@ mod copy;
 mod drain;
 mod producer;
 mod sdk;
+mod side;
 mod write;
 
 pub use drain::drain;
@@ -24,6 +25,9 @@ pub fn start(run_state: &Rc<RunState>, bootstrap: &[String], index: usize) -> Ve
     let (run_state, bootstrap) = (|| Rc::clone(run_state), || bootstrap.to_vec());
     if index < 3 {
         spawn_local(copy::copy(run_state(), bootstrap(), index));
+    }
+    if index == 1 {
+        spawn_local(side::replace_topic(run_state(), bootstrap()));
     }
     let view = if index == 1 { View::Uncommitted } else { View::Committed };
     vec![

@@ -33,7 +33,7 @@ pub struct Producer {
     id: i64,
     epoch: i32,
     /// Number of records in each partition in the current transaction.
-    sequences: BTreeMap<Partition, i32>,
+    sequences: BTreeMap<(String, Option<i32>), i32>,
     current: Option<TransactionId>,
     /// The last write of the current transaction.
     last_write: Option<proto::ProduceRequest>,
@@ -89,13 +89,7 @@ impl Producer {
     /// Writes records to one partition.
     pub async fn write(&mut self, partition: Partition, values: &[Value]) -> Result<(), ErrorCode> {
         let (writes, request) = self.next_write(partition, values);
-        let written = self
-            .repeat("write", async |api: &Api| {
-                let (mut service, request) = (api.producer(), request.clone());
-                api.within(Duration::ZERO, async move { service.produce(deadline(request)).await }).await
-            })
-            .await;
-        let first = match written {
+        let first = match self.produce(&request).await {
             Ok(answer) => {
                 answer.results.first().map(|result| result.base_offset).filter(|offset| *offset >= 0)
             }
@@ -126,17 +120,37 @@ impl Producer {
         let current = *self.current.get_or_insert_with(|| events.begin(self.process));
         let now = self.run_state.now();
         let writes = values.iter().map(|value| events.send(current, now, partition, *value)).collect();
-        let sequence = self.sequences.entry(partition).or_default();
+        drop(events);
+        (writes, self.in_transaction(plain_write(partition, values), values.len()))
+    }
+
+    /// Makes a request for this many records a part of the transaction.
+    fn in_transaction(&mut self, plain: proto::ProduceRequest, records: usize) -> proto::ProduceRequest {
+        let sequence = self.sequences.entry((plain.topic.clone(), plain.partition)).or_default();
         let (producer_id, producer_epoch) = (self.id, self.epoch);
-        let producer = proto::ProducerSequence { producer_id, producer_epoch, sequence: *sequence };
-        *sequence += values.len() as i32;
-        let request = proto::ProduceRequest {
-            transactional_id: self.transactional_id.clone(),
-            producer: Some(producer),
-            ..plain_write(partition, values)
-        };
+        let producer = Some(proto::ProducerSequence { producer_id, producer_epoch, sequence: *sequence });
+        *sequence += records as i32;
+        let request =
+            proto::ProduceRequest { transactional_id: self.transactional_id.clone(), producer, ..plain };
         self.last_write = Some(request.clone());
-        (writes, request)
+        request
+    }
+
+    /// Writes a record to a side topic, in a transaction that has other records already.
+    pub async fn write_to_side(&mut self, topic: &str, index: i32) -> Result<(), ErrorCode> {
+        let value = self.run_state.value();
+        let current = self.current.expect("the transaction has begun");
+        self.run_state.transactions.borrow_mut().side.writes.insert(value, current);
+        let request = self.in_transaction(write_to(topic, index, &[value]), 1);
+        self.produce(&request).await.map(drop)
+    }
+
+    async fn produce(&self, request: &proto::ProduceRequest) -> Result<proto::ProduceResponse, ErrorCode> {
+        self.repeat("write", async |api: &Api| {
+            let (mut service, request) = (api.producer(), request.clone());
+            api.within(Duration::ZERO, async move { service.produce(deadline(request)).await }).await
+        })
+        .await
     }
 
     /// Adds offsets of a group to the transaction.
@@ -256,6 +270,10 @@ impl Producer {
 pub fn plain_write(partition: Partition, values: &[Value]) -> proto::ProduceRequest {
     let place = all_partitions().find(|(number, ..)| *number == partition);
     let (_, topic, index) = place.expect("the partition exists");
+    write_to(topic, index, values)
+}
+
+fn write_to(topic: &str, index: i32, values: &[Value]) -> proto::ProduceRequest {
     let record =
         |value: &Value| proto::Record { value: Some(encode(*value, PADDING).into()), ..Default::default() };
     let records = proto::RecordSet { records: values.iter().map(record).collect() };

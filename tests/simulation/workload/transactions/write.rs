@@ -2,7 +2,7 @@
 //! replaced by another with the same transactional id or with one that another machine uses.
 
 use super::producer::{Producer, plain_write};
-use super::sdk;
+use super::{sdk, side};
 use crate::checker::{Outcome, Partition, Promise, Send, Value, new_send};
 use crate::dice::Dice;
 use crate::run_state::{Phase, RunState, TRANSACTION_TOPICS, partitions_of};
@@ -82,6 +82,7 @@ async fn transaction(producer: &mut Producer, dice: &mut Dice) -> Result<bool, E
             sleep(dice.time(HANG.0, HANG.1)).await;
         }
     }
+    side::write(producer, dice).await?;
     match dice.below(100) {
         0..6 => return Ok(false),
         6..12 => {

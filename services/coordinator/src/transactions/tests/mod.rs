@@ -2,6 +2,7 @@
 //! catalogue.
 
 mod leader_markers;
+mod outcomes;
 mod random;
 
 use super::call::{End, LeaderMarkers};
@@ -128,6 +129,14 @@ impl Server {
             order.partitions.iter().for_each(|at| self.mark(&order, at, false));
             self.settle();
         }
+    }
+
+    /// A leader asks about a transaction that is open in its partition. The answer may come later.
+    pub(super) fn ask(&mut self, who: ProducerIdentity, partition: i32) -> CallId {
+        self.calls += 1;
+        let (call, now) = (CallId(self.calls), self.now());
+        self.shard.handle(call, TransactionCall::FindOutcomes(vec![(who, at(partition))]), &self.topics, now);
+        call
     }
 
     pub(super) fn answer(&mut self, call: CallId) -> Option<Result<Reply, ErrorCode>> {

@@ -247,8 +247,7 @@ impl World {
             Op::Pass { seconds } => self.server.pass(Duration::from_secs(seconds)),
             Op::Repeat { index } if !self.sent.is_empty() => {
                 let call = self.sent[index % self.sent.len()].clone();
-                // A call that was refused because there was nothing to commit may arrive when there is
-                // something.
+                // A call of the present transaction would be a new call, not a late one.
                 let is_late = |who: ProducerIdentity| self.processes.iter().all(|one| one.held != Some(who));
                 let (IdCall::End(End { who, .. }) | IdCall::Join(Join { who, .. })) = &call else { return };
                 if is_late(*who) {
@@ -263,6 +262,13 @@ impl World {
     /// All faults end, and every timeout passes.
     fn finish(&mut self) {
         for _ in 0..4 {
+            // After a takeover, only a leader may know that a transaction has begun.
+            while !self.appends.is_empty() {
+                self.run(Op::Append { index: 0 });
+            }
+            for (partition, open) in (0..).zip(self.partitions.iter().map(|partition| partition.open)) {
+                open.into_iter().for_each(|who| _ = self.server.ask(who, partition));
+            }
             self.server.pass(Duration::from_secs(61));
             self.server.settle();
             while !self.server.orders.is_empty() {

@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use thalweg_client::{Admin, Start};
 use thalweg_core::{ErrorCode, Offset, PartitionId};
 
+/// The most partitions in one call for their producers.
+const MAX_DESCRIBED: usize = 1_000;
+
 /// Runs the command.
 pub async fn run(global: &Global, admin: &Admin, args: TrimArgs) -> Result<(), CliError> {
     let name = args.name.as_str();
@@ -75,17 +78,18 @@ async fn check_transactions(
     name: &str,
     cuts: &[(PartitionId, Offset)],
 ) -> Result<(), CliError> {
-    let all: Vec<_> = cuts.iter().map(|(partition, _)| (name.to_owned(), *partition)).collect();
-    // A partition that cannot be asked fails when it is trimmed.
-    for known in admin.partition_offsets(&all).await.unwrap_or_default() {
-        let (at, open) = (known.partition, known.last_stable_offset);
-        let is_cut = |(partition, before): &(PartitionId, Offset)| {
-            *partition == at && (*before == Offset::NONE || *before > open)
-        };
-        if open < known.high_watermark && cuts.iter().any(is_cut) {
-            let message =
-                format!("a transaction is open in {name}-{at} since offset {open}, and would lose records");
-            return Err(CliError::failed(message).with_hint(hint(name)));
+    for cuts in cuts.chunks(MAX_DESCRIBED) {
+        let all: Vec<_> = cuts.iter().map(|(partition, _)| (name.to_owned(), *partition)).collect();
+        // The caller may lack the right to ask. Then only the leaders check.
+        let described = admin.describe_producers(&all, true).await.unwrap_or_default();
+        for (known, (at, before)) in described.iter().zip(cuts) {
+            let open = known.producers.iter().filter_map(|producer| producer.transaction_first_offset).min();
+            if let Some(open) = open.filter(|open| *before == Offset::NONE || before.get() > *open) {
+                let message = format!(
+                    "a transaction is open in {name}-{at} since offset {open}, and would lose records"
+                );
+                return Err(CliError::failed(message).with_hint(hint(name)));
+            }
         }
     }
     Ok(())

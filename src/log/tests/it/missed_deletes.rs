@@ -1,0 +1,84 @@
+//! A follower of a compacted log that was away while the leader removed tombstones.
+
+use crate::compacted::{clean, compact, keyed, keys_and_values, row};
+use crate::harness::{EPOCH, NOW, read_from};
+use crate::transacted::Server;
+use thalweg_core::batch::ProducerStamp;
+use thalweg_core::compression::Compression;
+use thalweg_core::{Offset, Timestamp};
+use thalweg_log::{AppendError, LogConfig, ReadBound};
+
+const RETENTION_MS: i64 = 60_000;
+
+fn after(retentions: i64) -> Timestamp {
+    NOW.saturating_add_millis(retentions * RETENTION_MS)
+}
+
+fn write(server: &Server, value: Option<&str>) {
+    let batch = keyed(&[row("deleted", value)], NOW, Compression::None, ProducerStamp::NONE);
+    server.log.append_as_leader(&batch, EPOCH, NOW).unwrap();
+}
+
+/// A leader, and a follower that has the value of a key whose tombstone only the leader has.
+fn replicas() -> (Server, Server) {
+    let config = LogConfig { delete_retention_ms: RETENTION_MS, ..compact() };
+    let (leader, follower) = (Server::new(config.clone()), Server::new(config));
+    write(&leader, Some("old"));
+    leader.replicate_to(&follower);
+    write(&leader, None);
+    (leader, follower)
+}
+
+/// Cleans at two times, of which the second is after the horizon of the first.
+fn clean_twice(leader: &Server) {
+    for now in [after(0), after(2)] {
+        (0..2).for_each(|_| leader.plain_with_key());
+        leader.commit();
+        clean(&leader.manager, now, 1 << 16).unwrap();
+    }
+}
+
+fn follow(leader: &Server, follower: &Server, now: Timestamp) -> Result<Offset, AppendError> {
+    follower.log.begin_copying(now);
+    let batches = read_from(&leader.log, follower.log.log_end_offset(), ReadBound::LogEnd);
+    follower.log.append_as_follower(&batches, EPOCH, now)
+}
+
+fn has_key(server: &Server) -> bool {
+    keys_and_values(&server.log).iter().any(|(_, key, _)| key == "deleted")
+}
+
+#[test]
+fn a_follower_that_was_away_for_too_long_must_copy_again() {
+    let (leader, follower) = replicas();
+    clean_twice(&leader);
+    assert!(!has_key(&leader) && has_key(&follower));
+    assert!(matches!(follow(&leader, &follower, after(3)), Err(AppendError::MissedDeletes)));
+    follower.log.truncate_fully_and_start_at(Offset::ZERO, EPOCH).unwrap();
+    follow(&leader, &follower, after(3)).unwrap();
+    assert_eq!(keys_and_values(&follower.log), keys_and_values(&leader.log));
+}
+
+#[test]
+fn a_follower_goes_on_if_it_cannot_have_missed_anything() {
+    // The leader has compacted nothing.
+    let (leader, follower) = replicas();
+    follow(&leader, &follower, after(9)).unwrap();
+    // The follower was away for a short time.
+    let (leader, follower) = replicas();
+    (0..2).for_each(|_| leader.plain_with_key());
+    leader.commit();
+    clean(&leader.manager, NOW, 1 << 16).unwrap();
+    follow(&leader, &follower, NOW.saturating_add_millis(RETENTION_MS - 1)).unwrap();
+}
+
+#[test]
+fn the_leader_keeps_tombstones_for_a_follower_that_is_on_its_way() {
+    let (leader, follower) = replicas();
+    let stream = leader.log.tail_reader(follower.log.log_end_offset());
+    clean_twice(&leader);
+    assert!(has_key(&leader));
+    drop(stream);
+    clean_twice(&leader);
+    assert!(!has_key(&leader));
+}
