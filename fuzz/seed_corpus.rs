@@ -63,6 +63,7 @@ fn main() -> io::Result<()> {
     write(&corpus.join("aborted_index"), "whole", &[entry([7, 0, 1, 2]), entry([7, 4, 5, 6])].concat())?;
     // Topic id, then partition, offset, leader epoch and checksum.
     write(&corpus.join("first_batches"), "one", &[&[1; 16][..], &[0; 20]].concat())?;
+    write(&corpus.join("first_batches"), "summary", &[&[1; 16][..], &[0; 48]].concat())?;
     println!("wrote the seeds under {}", corpus.display());
     Ok(())
 }

@@ -134,6 +134,14 @@ groups:
           summary: "A transaction in {{ $labels.topic }} has been open without a record for {{ $value | humanizeDuration }}"
           description: Consumers with read_committed get no new records of its partition.
           runbook: docs/runbooks/hanging-transactions.md
+      - alert: ThalwegUnknownOutcome
+        expr: thalweg_broker_problems{kind="unknown_outcome"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No coordinator knows the outcome of {{ $value }} open transactions on broker {{ $labels.node }}"
+          description: Consumers with read_committed wait for them. thalweg cluster health names the command that ends them.
+          runbook: docs/runbooks/hanging-transactions.md
       - alert: ThalwegTransactionsTimeOut
         expr: sum(increase(thalweg_transactions_timed_out_total[10m])) > 0
         for: 15m

@@ -1,4 +1,4 @@
-//! Fuzzes the file with the first batch of each segment: any bytes stand behind its header.
+//! Fuzzes the files with the first batch and the summary of each segment: any bytes stand behind their headers.
 #![no_main]
 
 mod common;
@@ -12,7 +12,8 @@ use thalweg_core::compression::Compression;
 use thalweg_core::{LeaderEpoch, Timestamp};
 use thalweg_log::storage::{OpenMode, SimStorage, Storage};
 
-const FILE: &str = "/data/first-batch-checkpoint";
+const FILES: [(&str, &[u8]); 2] =
+    [("/data/first-batch-checkpoint", b"TWF1"), ("/data/segment-summary-checkpoint", b"TWS1")];
 
 fuzz_target!(|data: &[u8]| {
     let sim = SimStorage::new(1);
@@ -26,9 +27,11 @@ fuzz_target!(|data: &[u8]| {
     drop((manager, log));
 
     // With the right checksum, the fuzzer gets to the entries.
-    let bytes = [b"TWF1", &crc32c::crc32c(data).to_be_bytes()[..], data].concat();
-    let file = sim.open(Path::new(FILE), OpenMode::Truncate).expect("the file exists");
-    file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
+    for (path, magic) in FILES {
+        let bytes = [magic, &crc32c::crc32c(data).to_be_bytes()[..], data].concat();
+        let file = sim.open(Path::new(path), OpenMode::Truncate).expect("the disk has no faults");
+        file.write_all_at(&mut [IoSlice::new(&bytes)], 0).expect("the disk has no faults");
+    }
     let (_manager, log) = open(&sim);
     let _ = log.verify(log.log_start_offset(), 1 << 20);
 });

@@ -126,6 +126,20 @@ tests:
               summary: "A transaction in events has been open without a record for 30m 0s"
               description: Consumers with read_committed get no new records of its partition.
               runbook: docs/runbooks/hanging-transactions.md
+  - name: a transaction whose outcome nobody knows
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_broker_problems{node="1",kind="unknown_outcome"}', values: '0 0 2x5'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: ThalwegUnknownOutcome}
+      - eval_time: 4m
+        alertname: ThalwegUnknownOutcome
+        exp_alerts:
+          - exp_labels: {severity: critical, node: "1", kind: unknown_outcome}
+            exp_annotations:
+              summary: "No coordinator knows the outcome of 2 open transactions on broker 1"
+              description: Consumers with read_committed wait for them. thalweg cluster health names the command that ends them.
+              runbook: docs/runbooks/hanging-transactions.md
   - name: one transaction times out, and later many
     interval: 1m
     input_series:

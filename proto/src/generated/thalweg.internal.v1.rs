@@ -2436,7 +2436,7 @@ pub struct OpenTransaction {
     /// The topic's name.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// The partition.
+    /// The partition; -1: the transaction is not known to be open anywhere.
     #[prost(int32, tag = "2")]
     pub partition: i32,
     /// The producer id.

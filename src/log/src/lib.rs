@@ -54,7 +54,7 @@ pub use log::{
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,
     DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, KnownTopicId, LogManager,
-    LogManagerConfig, NewLog,
+    LogManagerConfig, LongWork, NewLog,
 };
 pub use pool::{BufferPool, PooledBuffer};
 pub use producer_state::SequenceError;

@@ -15,6 +15,8 @@ pub(crate) struct SegmentSummary {
     pub base: Offset,
     /// The offset after the last record.
     pub end: Offset,
+    /// The size of the segment's file, in bytes. Compaction changes it together with the indexes.
+    pub bytes: u64,
     /// The last entry of the time index. All other entries of both sparse indexes are compared with their
     /// batch when they are used.
     pub max_timestamp: Timestamp,
@@ -29,7 +31,7 @@ pub(crate) struct SegmentSummary {
 impl SegmentEntry for SegmentSummary {
     const FILE_NAME: &'static str = "segment-summary-checkpoint";
     const MAGIC: [u8; 4] = *b"TWS1";
-    const BYTES: usize = 36;
+    const BYTES: usize = 44;
 
     fn stable_in(log: &Log) -> Vec<SegmentSummary> {
         log.stable_summaries()
@@ -40,7 +42,9 @@ impl SegmentEntry for SegmentSummary {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        for number in [self.base.get(), self.end.get(), self.max_timestamp.as_millis()] {
+        for number in
+            [self.base.get(), self.end.get(), self.bytes.cast_signed(), self.max_timestamp.as_millis()]
+        {
             out.extend_from_slice(&number.to_be_bytes());
         }
         for checksum in [self.aborts, self.epochs, self.snapshot] {
@@ -54,10 +58,11 @@ impl SegmentEntry for SegmentSummary {
         Some(SegmentSummary {
             base: Offset(number(0)?),
             end: Offset(number(8)?),
-            max_timestamp: Timestamp(number(16)?),
-            aborts: checksum(24)?,
-            epochs: checksum(28)?,
-            snapshot: checksum(32)?,
+            bytes: number(16)?.cast_unsigned(),
+            max_timestamp: Timestamp(number(24)?),
+            aborts: checksum(32)?,
+            epochs: checksum(36)?,
+            snapshot: checksum(40)?,
         })
     }
 }

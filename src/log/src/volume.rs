@@ -9,10 +9,11 @@ use crate::committer::{Callback, CommitQueue};
 use crate::data_dir;
 use crate::disk_space::DiskSpace;
 use crate::disk_watch::DiskWatch;
-use crate::error::StorageError;
+use crate::error::{ReadError, StorageError};
 use crate::first_batches::FirstBatch;
 use crate::journal::{Journal, WriteError};
 use crate::log::Log;
+use crate::manager::LongWork;
 use crate::open_files::FileRoom;
 use crate::reclaim::Reclaimer;
 use crate::registry::Registry;
@@ -43,6 +44,8 @@ pub(crate) struct Volume {
     pub disk_space: DiskSpace,
     pub watch: DiskWatch,
     pub first_batches: SegmentCheckpoint<FirstBatch>,
+    /// Runs work that takes long, for a reader. Not set: the work is called directly.
+    pub long_work: OnceLock<LongWork>,
     pub summaries: SegmentCheckpoint<SegmentSummary>,
     pub file_room: Arc<FileRoom>,
     pub registry: Registry,
@@ -84,6 +87,7 @@ impl Volume {
         let (syncs, checkpoints) = (Mutex::default(), Mutex::default());
         Arc::new(Volume {
             first_batches: SegmentCheckpoint::new(Arc::clone(&storage), &path),
+            long_work: OnceLock::new(),
             summaries: SegmentCheckpoint::new(Arc::clone(&storage), &path),
             storage,
             path,
@@ -188,6 +192,14 @@ impl Volume {
             tracing::warn!(dir = %self.path.display(), error = %err, "cannot note a damage; a restart will find it again");
         }
         self.ask_for_repair();
+    }
+
+    /// Runs work that reads whole segments for a reader.
+    pub fn run_long(&self, mut work: impl FnMut() -> Result<(), ReadError>) -> Result<(), ReadError> {
+        let Some(run) = self.long_work.get() else { return work() };
+        let mut result = Ok(());
+        run(&mut || result = work());
+        result
     }
 
     /// Calls the callback that repairs logs.

@@ -154,13 +154,26 @@ pub fn check_trim(partition: &Partition, before: Offset) -> Result<(), ApiError>
 /// The producers that the partition remembers, ordered by id. At most `limit`; those with an open transaction
 /// come first if there are more.
 pub fn producers(partition: &Partition, only_open: bool, limit: usize) -> Vec<ProducerSummary> {
-    let summary = |entry: ProducerEntry| ProducerSummary {
+    partition.log().producers(only_open, limit).into_iter().map(summary).collect()
+}
+
+/// The first `limit` producers from the id `from` on, ordered by id.
+pub fn producers_from(
+    partition: &Partition,
+    only_open: bool,
+    from: ProducerId,
+    limit: usize,
+) -> Vec<ProducerSummary> {
+    partition.log().producers_from(only_open, from, limit).into_iter().map(summary).collect()
+}
+
+fn summary(entry: ProducerEntry) -> ProducerSummary {
+    ProducerSummary {
         producer_id: entry.producer_id,
         producer_epoch: entry.producer_epoch,
         last_sequence: entry.last_sequence().unwrap_or(Sequence::NONE),
         last_timestamp: entry.last_timestamp,
         coordinator_epoch: entry.coordinator_epoch,
         transaction_first_offset: entry.current_txn_first_offset,
-    };
-    partition.log().producers(only_open, limit).into_iter().map(summary).collect()
+    }
 }

@@ -78,18 +78,17 @@ async fn a_replaced_producer_is_fenced_and_its_transaction_aborted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn there_is_nothing_to_commit_without_records() {
+async fn a_transaction_without_records_can_be_committed_or_aborted() {
     let (_dev, api) = start(&[]).await;
     let mut producer = Transactional::open(&api, "a").await;
-    let failed = Code::FailedPrecondition;
-    refused(producer.ask(TransactionOutcome::Commit).await, failed, ErrorCode::InvalidTransactionState);
+    producer.commit().await.unwrap();
     let unspecified = producer.ask(TransactionOutcome::Unspecified).await;
     refused(unspecified, Code::InvalidArgument, ErrorCode::InvalidRequest);
     // An abort is valid, and the producer can go on (KAFKA-18464).
     producer.abort().await.unwrap();
     producer.write(TOPIC, 0, &["x"]).await.unwrap();
     producer.commit().await.unwrap();
-    refused(producer.ask(TransactionOutcome::Commit).await, failed, ErrorCode::InvalidTransactionState);
+    producer.commit().await.unwrap();
     assert_eq!(committed_values(&api, TOPIC, 0).await, ["x"]);
 }
 

@@ -9,7 +9,7 @@ use thalweg_core::transaction::Outcome;
 use thalweg_core::{Moment, Offset, ProducerId};
 use thalweg_partition::append::{Acks, Progress};
 use thalweg_partition::errors;
-use thalweg_partition::transaction::{ProducerSummary, end_open, producers};
+use thalweg_partition::transaction::{ProducerSummary, end_open, producers, producers_from};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -38,11 +38,12 @@ pub fn describe_producers(
                     format!("the answer has {MAX_PRODUCERS_IN_ALL} producers already; name fewer partitions");
                 return Err(ApiError::invalid("partitions", message));
             }
-            let (limit, from) = (MAX_PRODUCERS.min(left), wanted.from_producer_id);
-            let most = if from.is_some() { usize::MAX } else { limit };
-            let found = producers(&partition, request.only_open_transactions, most).into_iter();
-            let page = found.filter(|one| from.is_none_or(|from| one.producer_id.get() >= from));
-            let page: Vec<_> = page.take(limit).map(to_proto).collect();
+            let (limit, only_open) = (MAX_PRODUCERS.min(left), request.only_open_transactions);
+            let found = match wanted.from_producer_id {
+                Some(from) => producers_from(&partition, only_open, ProducerId(from), limit),
+                None => producers(&partition, only_open, limit),
+            };
+            let page: Vec<_> = found.into_iter().map(to_proto).collect();
             left -= page.len();
             Ok((page.len() == limit, page))
         });

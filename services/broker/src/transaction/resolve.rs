@@ -6,7 +6,7 @@ use crate::node::Node;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::transaction::{Outcome, ProducerIdentity};
-use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicPartition};
 use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
@@ -70,9 +70,9 @@ async fn check_unknown(
     who: ProducerIdentity,
     outcome: Outcome,
 ) -> Result<(), ApiError> {
-    // The partition does not matter here.
-    let Some(any) = shards::all(node).into_iter().next() else { return Ok(()) };
-    let (mut known, failed) = open::ask(node, caller, [(who, &any)].into_iter()).await;
+    let Some(shard) = shards::all(node).into_iter().next() else { return Ok(()) };
+    let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
+    let (mut known, failed) = open::ask(node, caller, [(who, &nowhere)].into_iter()).await;
     let Some(found) = known.pop().flatten() else { return failed.map_or(Ok(()), Err) };
     let id = &found.transactional_id;
     let message = match check::outcome(found.outcome) {

@@ -153,6 +153,7 @@ impl Drop for Cluster {
 pub fn config(controllers: &[String]) -> BrokerConfig {
     let mut config = BrokerConfig::new(BrokerId(0), controllers.to_vec(), vec![PathBuf::from("/data")]);
     config.intervals.start = TEST_TIMEOUT;
+    config.intervals.transaction_check = Duration::from_secs(3600);
     config
 }
 

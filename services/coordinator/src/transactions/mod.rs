@@ -234,12 +234,17 @@ impl TransactionShard {
         };
         let expired = self.ids.iter().filter(|(_, entry)| is_expired(entry)).map(|(id, _)| id.clone());
         for id in expired.collect::<Vec<_>>() {
-            let write = self.write_state(&id);
-            if let Some(entry) = self.ids.get_mut(&id) {
-                entry.state = None;
-            }
-            self.after(write, AfterWrite::Forget(id), now);
+            self.remove_id(&id, now);
         }
+    }
+
+    /// Writes the tombstone of an id without an open transaction.
+    fn remove_id(&mut self, id: &TransactionalId, now: Now) {
+        let write = self.write_state(id);
+        if let Some(entry) = self.ids.get_mut(id) {
+            entry.state = None;
+        }
+        self.after(write, AfterWrite::Forget(id.clone()), now);
     }
 
     /// This process still owns the shard, although partitions refused its markers.

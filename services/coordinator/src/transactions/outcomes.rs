@@ -29,7 +29,19 @@ impl TransactionShard {
                 Some(Outcome::Commit) => v1::TransactionOutcome::Commit,
                 Some(Outcome::Abort) => v1::TransactionOutcome::Abort,
                 None if state.current() == Some(*who) => v1::TransactionOutcome::Unspecified,
-                None => continue,
+                None => {
+                    // The shard has lost records. If the producer id reached this epoch again, the new transaction
+                    // would decide the old one. The next producer gets another id instead.
+                    let is_ahead = who.id == state.producer.id && who.epoch > state.producer.epoch;
+                    let is_idle = entry.held.is_empty()
+                        && entry.open_since().is_none()
+                        && state.state.decided().is_none();
+                    if is_ahead && is_idle && at.partition.get() >= 0 {
+                        tracing::error!(%id, producer = %who, "a partition knows a later epoch than the coordinator; the id is reset");
+                        self.remove_id(id, now);
+                    }
+                    continue;
+                }
             };
             let has_joined =
                 state.partitions.get(&at.topic).is_some_and(|joined| joined.contains(&at.partition));

@@ -11,7 +11,7 @@ use super::state::{
 };
 use crate::metadata::command::Refusal;
 use crate::planted::{Bug, planted};
-use crate::{ErrorCode, MetadataVersion, ProducerEpoch, ProducerId, Timestamp};
+use crate::{ErrorCode, MetadataVersion, ProducerId, Timestamp};
 
 /// What a call changes, and how it is answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,8 +40,8 @@ fn unchanged(identity: ProducerIdentity) -> Decided {
 
 /// Answers a caller whose epoch has ended, and the next one too. The answer is the one that it got or would
 /// have got before: its next call then learns that the server has aborted the next epoch.
-fn successor(who: ProducerIdentity) -> Decided {
-    unchanged(ProducerIdentity { epoch: ProducerEpoch(who.epoch.get().saturating_add(1)), ..who })
+fn successor(known: &TransactionMetadata, who: ProducerIdentity) -> Decided {
+    unchanged(known.successor_of(who))
 }
 
 const WAIT: Decision = Decision { next: None, answer: Answer::WhenComplete };
@@ -89,7 +89,7 @@ pub fn init_producer(known: Option<&TransactionMetadata>, init: Init, now: Times
         Some(who) if who == known.last && known.change != EpochChange::TakenOver => {
             return renewed_already(known, timeout_ms, fresh, now);
         }
-        Some(who) if who != known.last && known.end_of(who).is_some() => return successor(who),
+        Some(who) if who != known.last && known.end_of(who).is_some() => return successor(known, who),
         Some(who) => return fenced(who),
     };
     match known.state {
@@ -253,7 +253,7 @@ fn end_again(
         (_, Outcome::Abort) => {}
     }
     if who != known.last {
-        return successor(who);
+        return successor(known, who);
     }
     match (known.current(), known.state.decided()) {
         (Some(current), _) => unchanged(current),

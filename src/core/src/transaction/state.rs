@@ -225,6 +225,16 @@ impl TransactionMetadata {
         self.history.outcome_of(who).filter(|_| has_ended)
     }
 
+    /// The identity that followed one that has ended.
+    pub(super) fn successor_of(&self, who: ProducerIdentity) -> ProducerIdentity {
+        let earlier = self.history.runs().iter().map(|(first, _)| first.id);
+        let mut later = earlier.chain([self.producer.id]).skip_while(|id| *id != who.id);
+        match later.find(|id| *id != who.id).filter(|_| who.epoch >= LAST_PRODUCER_EPOCH) {
+            Some(id) => ProducerIdentity::first(id),
+            None => ProducerIdentity { epoch: ProducerEpoch(who.epoch.get().saturating_add(1)), ..who },
+        }
+    }
+
     /// The producer ids whose transactions this state may know. Some appear several times.
     pub fn producer_ids(&self) -> impl Iterator<Item = ProducerId> {
         let earlier = self.history.runs().iter().map(|(first, _)| first.id);
@@ -253,7 +263,9 @@ impl TransactionMetadata {
             topics.get(*name).zip(self.topic_ids.get(*name)).is_some_and(|(now, joined)| now != joined)
         };
         let recreated = Some(self.partitions.keys().find(is_other)?.clone());
-        let next = self.decide(Outcome::Abort, EpochChange::TopicRecreated, ProducerId::NONE, now);
+        let mut next = self.decide(Outcome::Abort, EpochChange::TopicRecreated, ProducerId::NONE, now);
+        // The next transaction may inherit the partitions.
+        next.topic_ids.extend(topics.clone());
         Some(TransactionMetadata { recreated, ..next })
     }
 

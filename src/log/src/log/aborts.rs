@@ -114,7 +114,7 @@ impl Log {
             if self.is_damaged_at(segment.base()) {
                 return Err(self.damaged_from(from.min(segment.base()), segment.base()));
             }
-            self.rebuild_aborts(segments, at, from, &err)?;
+            self.volume.run_long(|| self.rebuild_aborts(segments, at, from, &err))?;
             let again = segment.aborted_between(from, to, &mut each);
             Ok(again
                 .map_err(|err| StorageError::io("read the aborted transactions of", &segment.path(), err))?)
@@ -163,7 +163,14 @@ impl Log {
                 "building the index of aborted transactions again"
             );
         }
-        let build = || match producers::find_aborted(&self.location, segments, at)? {
+        // This waits for another reader that builds the index.
+        let mut listed = Vec::new();
+        if segment.listed_between(Offset::ZERO, Offset(i64::MAX), |entry| listed.push(entry)).is_ok()
+            && segment.are_aborts_known()
+        {
+            return Ok(());
+        }
+        let build = || match producers::find_aborted(&self.location, segments, at, &listed)? {
             (found, None) => Ok((found, true)),
             (_, Some(Unread { segment, error })) => {
                 Err(error.unwrap_or_else(|| self.damaged_from(from.min(segment), segment)))
@@ -196,7 +203,9 @@ impl Log {
         }
         let from = self.undecided.unwritten_abort();
         let written = self.try_write_aborts(appender, from).or_else(|error| {
-            let is_rebuilt = error.is_lost_file() && self.rebuild_active_aborts(&error).is_ok();
+            let is_missing =
+                matches!(&error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound);
+            let is_rebuilt = is_missing && self.rebuild_active_aborts(&error).is_ok();
             if is_rebuilt { self.try_write_aborts(appender, from) } else { Err(error) }
         });
         match written {
@@ -250,6 +259,6 @@ pub(super) fn build_what_is_readable(
     at: usize,
 ) -> Result<Option<Offset>, ReadError> {
     segments[at].rebuild_aborts(|| {
-        producers::find_aborted(location, segments, at).map(|(found, unread)| (found, unread.is_none()))
+        producers::find_aborted(location, segments, at, &[]).map(|(found, unread)| (found, unread.is_none()))
     })
 }

@@ -13,7 +13,7 @@ use std::iter::Peekable;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
-use thalweg_core::transaction::EndMarker;
+use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{LeaderEpoch, Moment, Offset, Timestamp};
 
 /// Where an appended batch is in the log.
@@ -173,7 +173,7 @@ impl Log {
         self.check_fence(&appender, epoch, LogMode::Following)?;
         appender.now = appender.now.max(now);
         self.check_continues(&appender, &headers, epoch)?;
-        self.check_deletes(&mut appender, &config, &headers, now)?;
+        self.check_deletes(&mut appender, &headers, now)?;
         let mut rest = Pieces::new(batches);
         let mut slices = Vec::new();
         let mut headers = &headers[..];
@@ -289,6 +289,13 @@ impl Log {
         let (mut is_transactional, mut ended) = (false, Vec::new());
         for (header, marker) in batches {
             is_transactional |= header.attributes.is_transactional();
+            if appender.producers.is_incomplete()
+                && marker.is_some_and(|marker| marker.outcome == Outcome::Abort)
+            {
+                // The transaction may have begun in the damaged segment, and would get no entry or a wrong one.
+                appender.active.doubt_aborts();
+                self.set_segments(self.segments().to_vec());
+            }
             ended.extend(apply(&mut appender.producers, header, marker.as_ref(), now));
             end = header.next_offset();
         }

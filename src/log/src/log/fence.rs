@@ -135,7 +135,7 @@ impl Log {
             self.tail.clear();
         }
         appender.fence = Some(Fence { epoch, mode });
-        appender.copying = Default::default();
+        appender.copying.is_streaming = false;
         let start = appender.epochs.epochs().latest().filter(|latest| latest.epoch == epoch);
         Ok(start.map_or(end, |latest| latest.start))
     }

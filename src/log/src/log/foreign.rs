@@ -43,12 +43,14 @@ impl Log {
         }
         self.make_room_for_files();
         // Truncation, compaction and deletion change the files under this lock.
-        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(segment) = starts_here().filter(|_| self.lifecycle() == Lifecycle::Open) else { return };
         segment.check_first_batch(segment.first_batch());
         if segment.is_foreign() {
             self.report_damage(segment.base(), REASON);
         }
+        // This may read the whole segment, as a reader does.
+        drop(maintenance);
         self.check_indexes(&segment);
     }
 }

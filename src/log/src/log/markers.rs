@@ -113,6 +113,20 @@ impl Log {
         self.appender().producers.open_transactions().cloned().collect()
     }
 
+    /// The first `limit` producers from the id `from` on, ordered by id.
+    pub fn producers_from(&self, only_open: bool, from: ProducerId, limit: usize) -> Vec<ProducerEntry> {
+        if limit == 0 {
+            return Vec::new();
+        }
+        let appender = self.appender();
+        let is_wanted = |entry: &&ProducerEntry| {
+            entry.producer_id >= from && (!only_open || entry.current_txn_first_offset.is_some())
+        };
+        let mut found: Vec<_> = appender.producers.iter().filter(is_wanted).collect();
+        found.sort_unstable_by_key(|entry| entry.producer_id);
+        found.into_iter().take(limit).cloned().collect()
+    }
+
     /// The producers that the log knows, ordered by id. If there are more than `limit`, those with an open
     /// transaction come first.
     pub fn producers(&self, only_open: bool, limit: usize) -> Vec<ProducerEntry> {

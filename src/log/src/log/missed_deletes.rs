@@ -9,21 +9,24 @@
 
 use super::{Appender, Log};
 use crate::config::LogConfig;
-use crate::error::AppendError;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::BatchHeader;
+use crate::error::{AppendError, ReadError};
+use thalweg_core::batch::{BatchHeader, BatchIter};
+use thalweg_core::{Offset, Timestamp};
 
 /// A follower that begins a stream within this many milliseconds after an append has only changed the stream.
 const STREAM_CHANGE_MS: i64 = 1_000;
 
-/// The progress of a follower in the present leader epoch.
+/// The progress of a follower.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
+    /// Whether a stream has begun in the present leader epoch. Other appends come from a repair.
+    pub is_streaming: bool,
     /// When a stream last began with an empty log.
     empty_at: Option<Timestamp>,
     /// When the leader last sent batches.
     appended_at: Option<Timestamp>,
-    /// Whether the log was outdated when the stream began.
+    /// Whether the log was outdated when a stream began, and has not caught up since. Later records do not change
+    /// that, because those of a compacted segment look as young as its last one.
     began_outdated: bool,
 }
 
@@ -35,7 +38,15 @@ impl Log {
         if self.log_start_offset() >= self.log_end_offset() {
             appender.copying = Copying { empty_at: Some(now), ..Copying::default() };
         } else if appender.copying.appended_at.is_none_or(|at| now.millis_since(at) > STREAM_CHANGE_MS) {
-            appender.copying.began_outdated = self.is_outdated(&appender, &config, now);
+            appender.copying.began_outdated |= self.is_outdated(&appender, &config, now);
+        }
+        appender.copying.is_streaming = true;
+    }
+
+    /// Notes the leader's high watermark. A log that has reached it has missed nothing.
+    pub fn note_leaders_end(&self, high_watermark: Offset) {
+        if self.log_end_offset() >= high_watermark && self.may_have_gaps() {
+            self.appender().copying.began_outdated = false;
         }
     }
 
@@ -43,21 +54,28 @@ impl Log {
     pub(super) fn check_deletes(
         &self,
         appender: &mut Appender,
-        config: &LogConfig,
         headers: &[BatchHeader],
         now: Timestamp,
     ) -> Result<(), AppendError> {
-        let Some(last) = headers.last() else { return Ok(()) };
-        if appender.copying.began_outdated {
-            let records: i64 = headers.iter().map(|header| i64::from(header.record_count)).sum();
-            if !self.is_outdated(appender, config, now) {
-                appender.copying.began_outdated = false;
-            } else if records < last.next_offset().get() - self.log_end_offset().get() {
-                return Err(AppendError::MissedDeletes);
-            }
+        let copying = &mut appender.copying;
+        if copying.is_streaming
+            && copying.began_outdated
+            && lacks_records(self.log_end_offset(), headers.iter().copied())
+        {
+            return Err(AppendError::MissedDeletes);
         }
-        appender.copying.appended_at = Some(now);
+        copying.appended_at = Some(now);
         Ok(())
+    }
+
+    /// Checks that a follower may get these batches from `from` on. Compacted ones could make it drop its log, which
+    /// may be the only copy of a segment that is damaged here.
+    pub(super) fn check_no_copy_is_needed(&self, from: Offset, batches: &[u8]) -> Result<(), ReadError> {
+        let headers = BatchIter::new(batches).flatten().map(|batch| batch.header);
+        match self.first_damaged().filter(|damaged| *damaged < from && self.config().cleanup_compact) {
+            Some(damaged) if lacks_records(from, headers) => Err(self.damaged_from(damaged, damaged)),
+            _ => Ok(()),
+        }
     }
 
     /// Whether a tombstone after the log's last record may have expired.
@@ -70,4 +88,13 @@ impl Log {
         let known = last.map(|segment| segment.last_written(now)).max(appender.copying.empty_at);
         known.is_some_and(|known| now.millis_since(known) >= config.delete_retention_ms)
     }
+}
+
+/// Whether some offsets from `from` to the end of the batches have no record.
+fn lacks_records(from: Offset, headers: impl Iterator<Item = BatchHeader>) -> bool {
+    let add = |(records, _): (i64, Offset), header: BatchHeader| {
+        (records + i64::from(header.record_count), header.next_offset())
+    };
+    let (records, end) = headers.fold((0, from), add);
+    records < end.get() - from.get()
 }

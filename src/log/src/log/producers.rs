@@ -7,7 +7,7 @@ use crate::segment::{BatchScan, Location, ScanError, Segment};
 use std::sync::Arc;
 use thalweg_core::batch::{BatchHeader, BatchRef, check_crc};
 use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, Timestamp};
+use thalweg_core::{Offset, ProducerId, Timestamp};
 
 /// Index entries per step of a backward scan. Each entry covers about `index.interval.bytes` of the log.
 const SCAN_STEP_ENTRIES: usize = 64;
@@ -219,26 +219,53 @@ pub(super) fn producers_before(
 
 /// Reads the index of aborted transactions of the segment `segments[at]` from the log. Also returns the first
 /// segment that was needed and could not be read.
+///
+/// An earlier release left no marker where it gave up damaged records. So a transaction also ends if `listed`, the
+/// present index, has its marker in an empty batch, or if its producer writes with a later epoch.
 pub(super) fn find_aborted(
     location: &Location,
     segments: &[Arc<Segment>],
     at: usize,
+    listed: &[AbortedTransaction],
 ) -> Result<(Vec<AbortedTransaction>, Option<Unread>), ReadError> {
     if at + 1 == segments.len() && segments[at].size() == 0 {
         return Ok((Vec::new(), None));
     }
     let (mut producers, before) = producers_before(location, segments, at)?;
-    let (mut found, mut has_abort) = (Vec::new(), false);
-    let unread =
-        replay(&mut producers, &segments[at..=at], Offset(i64::MAX), Timestamp::NONE, true, |ended| {
-            found.extend(index_entry(&ended))
-        })?;
-    // Earlier damage matters only if a transaction is aborted here, which may have begun there.
-    if before.is_some() && unread.is_none() {
-        each_batch(&segments[at], Offset::ZERO, false, |_, marker| {
-            has_abort |= marker.is_some_and(|marker| marker.outcome == Outcome::Abort);
-        })?;
+    let (segment, now) = (&segments[at], Timestamp::NONE);
+    if segment.is_foreign() || segment.size() == 0 {
+        return Ok((Vec::new(), Some(Unread { segment: segment.base(), error: None })));
     }
+    let (mut found, mut has_abort) = (Vec::new(), false);
+    let end_open = |producers: &mut ProducerStates, id: ProducerId, outcome, at: Offset| {
+        let first = producers.get(id)?.current_txn_first_offset?;
+        producers.apply_end_marker(&producers.marker_for(id, first, outcome).ok()?, at, now, now)
+    };
+    let read = each_batch(segment, segment.base(), true, |header, marker| {
+        has_abort |= marker.is_some_and(|marker| marker.outcome == Outcome::Abort);
+        if header.record_count == 0 && !header.producer_id.is_some() {
+            let from = listed.partition_point(|entry| entry.last_offset < header.base_offset);
+            for entry in listed[from..].iter().take_while(|entry| entry.last_offset <= header.last_offset()) {
+                let ended = end_open(&mut producers, entry.producer_id, Outcome::Abort, entry.last_offset);
+                found.extend(ended.as_ref().and_then(index_entry));
+            }
+        } else if !header.attributes.is_control()
+            && producers
+                .get(header.producer_id)
+                .is_some_and(|open| open.producer_epoch < header.producer_epoch)
+        {
+            end_open(&mut producers, header.producer_id, Outcome::Commit, header.base_offset);
+        }
+        found.extend(apply(&mut producers, header, marker, now).as_ref().and_then(index_entry));
+    });
+    let unread = match read {
+        Ok(()) => None,
+        Err(error @ ReadError::Corrupt { .. }) => {
+            Some(Unread { segment: segment.base(), error: Some(error) })
+        }
+        Err(error) => return Err(error),
+    };
+    // Earlier damage matters only if a transaction is aborted here, which may have begun there.
     Ok((found, unread.or(before.filter(|_| has_abort))))
 }
 

@@ -58,6 +58,7 @@ impl TailReader {
         }
         self.log.tail.reads_file(self.id, from);
         let read = self.log.read(from, max_bytes, ReadBound::LogEnd, true)?;
+        self.log.check_no_copy_is_needed(from, &read.data)?;
         let LogRead { data, next_offset, high_watermark, log_start_offset, log_end_offset, .. } = read;
         let data = if data.is_empty() { Vec::new() } else { vec![data] };
         Ok(TailRead { data, next_offset, high_watermark, log_start_offset, log_end_offset })

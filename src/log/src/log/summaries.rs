@@ -72,6 +72,7 @@ impl StoredSummaries {
         let topic_id = open.topic_id.filter(|_| !planted(Bug::TrustsAbortIndex));
         let stored = topic_id.map(|id| open.volume.summaries.of(id, open.location.partition.partition));
         let stored = StoredSummaries(stored.unwrap_or_default());
+        let mut may_be_uncompacted = false;
         for (at, segment) in segments.iter().enumerate() {
             let Some(summary) = stored.covering(segment.base(), segment.base()) else { continue };
             segment.note_snapshot(Some((summary.end, summary.snapshot)).filter(|_| summary.snapshot != 0));
@@ -79,7 +80,11 @@ impl StoredSummaries {
                 Some(next) => summary.end >= next.base(),
                 None => open.clean && Some(summary.end) == open.recovery_point,
             };
-            if is_current {
+            // A file from before a compaction has aborted records again, which this index and the later compacted
+            // ones no longer list.
+            let is_compacted = open.cleaned.is_some_and(|cleaned| segment.base() < cleaned);
+            may_be_uncompacted |= is_compacted && summary.bytes != segment.size();
+            if is_current && !(may_be_uncompacted && is_compacted) {
                 segment.expect(summary);
             }
         }

@@ -68,6 +68,9 @@ pub type IsForeign = Arc<dyn Fn(&TopicPartition, Option<TopicId>) -> bool + Send
 /// Returns the id of the topic to which the folder of this partition must belong, if that is certain.
 pub type KnownTopicId = Arc<dyn Fn(&TopicPartition) -> Option<TopicId> + Send + Sync>;
 
+/// Calls work that may take seconds, on the thread of a reader that expects a quick answer.
+pub type LongWork = fn(&mut dyn FnMut());
+
 /// The configuration of a log manager.
 #[derive(Clone)]
 pub struct LogManagerConfig {
@@ -101,6 +104,8 @@ pub struct LogManagerConfig {
     pub is_foreign: IsForeign,
     /// Tells what a damaged `partition.metadata` must contain. By default nothing is known.
     pub known_topic_id: KnownTopicId,
+    /// Lets the caller move other tasks away from a thread that builds an index. By default the work is only called.
+    pub long_work: LongWork,
 }
 
 impl LogManagerConfig {
@@ -120,6 +125,7 @@ impl LogManagerConfig {
             new_id: Arc::new(random_id),
             is_foreign: Arc::new(|_, _| false),
             known_topic_id: Arc::new(|_| None),
+            long_work: |work| work(),
         }
     }
 }

@@ -97,6 +97,14 @@ impl Segment {
         // A damaged segment keeps its summary, because its index of aborted transactions is still needed.
         let max = if self.is_foreign() { None } else { self.max_timestamp().ok().flatten() };
         let max_timestamp = max.map_or(Timestamp::NONE, |max| max.timestamp);
-        Some(SegmentSummary { base: self.base, end, max_timestamp, aborts, epochs, snapshot })
+        Some(SegmentSummary {
+            base: self.base,
+            end,
+            bytes: self.size(),
+            max_timestamp,
+            aborts,
+            epochs,
+            snapshot,
+        })
     }
 }

@@ -3,9 +3,11 @@
 use crate::derived_files::{folder, open};
 use crate::harness::{NOW, produced, small, stamp};
 use crate::transacted::{Server, committed};
+use std::io::IoSlice;
+use thalweg_core::batch::{BatchIter, BatchRef, empty_batch};
 use thalweg_core::transaction::Outcome;
 use thalweg_core::{ErrorCode, Offset, ProducerId};
-use thalweg_log::storage::SimStorage;
+use thalweg_log::storage::{OpenMode, SimStorage, Storage};
 use thalweg_log::{ReadBound, ReadError};
 
 #[test]
@@ -37,8 +39,9 @@ fn a_write_in_a_transaction_is_no_duplicate_of_one_outside() {
         let inside = server.write(1, 0, first_sequence, 1).unwrap();
         assert_eq!((inside.base_offset.get(), inside.duplicate), (outside.into(), false));
         assert!(server.write(1, 0, first_sequence, 1).unwrap().duplicate);
-        assert_eq!(write_outside(&server, 0).unwrap_err().code(), ErrorCode::InvalidRequest);
-        if first_sequence > 0 {
+        if first_sequence == 0 {
+            assert_eq!(write_outside(&server, 0).unwrap_err().code(), ErrorCode::InvalidRequest);
+        } else {
             assert_eq!(server.write(1, 0, 0, 1).unwrap_err().code(), ErrorCode::OutOfOrderSequence);
         }
         assert!(!server.write(1, 0, first_sequence + 1, 1).unwrap().duplicate);
@@ -106,4 +109,32 @@ fn dropped_markers_are_replaced() {
         copy.commit();
         assert_eq!(counts(&copy), expected);
     }
+}
+
+/// An earlier release kept only the index entry of a marker that it gave up.
+#[test]
+fn an_abort_that_only_an_unchecked_index_knows_stays() {
+    let server = Server::new(small());
+    server.write(1, 0, 0, 1).unwrap();
+    server.write(2, 0, 0, 1).unwrap();
+    server.end(1, 0, Outcome::Abort).unwrap();
+    server.end(2, 0, Outcome::Commit).unwrap();
+    for (id, outcome) in [(1, Outcome::Commit), (2, Outcome::Abort)] {
+        server.write(id, 1, 0, 1).unwrap();
+        server.end(id, 1, outcome).unwrap();
+    }
+    server.commit();
+    server.manager.close(None).unwrap();
+    let stored = server.file("00000000000000000000.log");
+    let keep = |batch: BatchRef<'_>| match batch.header.base_offset.get() {
+        2 => empty_batch(Offset(2), Offset(3), server.epoch()).to_vec(),
+        3 => Vec::new(),
+        _ => batch.bytes.to_vec(),
+    };
+    let changed: Vec<u8> = BatchIter::new(&stored).flatten().flat_map(keep).collect();
+    let Server { sim, config, manager, log } = server;
+    drop((manager, log));
+    let file = sim.open(&folder().join("00000000000000000000.log"), OpenMode::Truncate).unwrap();
+    file.write_all_at(&mut [IoSlice::new(&changed)], 0).unwrap();
+    assert_eq!(committed(&Server::on(sim, config).log), [1, 4]);
 }

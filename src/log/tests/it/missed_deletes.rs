@@ -82,3 +82,23 @@ fn the_leader_keeps_tombstones_for_a_follower_that_is_on_its_way() {
     clean_twice(&leader);
     assert!(!has_key(&leader));
 }
+
+#[test]
+fn young_records_before_the_gap_do_not_hide_it() {
+    let (leader, follower) = replicas();
+    follower.log.begin_copying(after(3));
+    leader.plain();
+    let next = leader.log.read(Offset(1), 1, ReadBound::LogEnd, true).unwrap();
+    follower.log.append_as_follower(&next.data, EPOCH, after(3)).unwrap();
+    clean_twice(&leader);
+    assert!(matches!(follow(&leader, &follower, after(3)), Err(AppendError::MissedDeletes)));
+}
+
+#[test]
+fn a_leader_with_a_damaged_segment_lets_no_follower_drop_its_copy() {
+    let (leader, follower) = replicas();
+    clean_twice(&leader);
+    let stream = leader.log.tail_reader(follower.log.log_end_offset());
+    leader.log.report_damage(Offset(0), "a test says so");
+    assert!(stream.read(follower.log.log_end_offset(), 1 << 20).is_err());
+}

@@ -9,6 +9,7 @@ use thalweg_core::Timestamp;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_log::storage::Storage;
 use thalweg_log::{LogConfig, LogManager, LogManagerConfig, OpenError};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Opens the logs in the data directories. Blocks for file I/O. This takes long if logs must be recovered
 /// after a crash.
@@ -22,6 +23,7 @@ pub fn open_logs(
     let config = LogManagerConfig {
         is_foreign: known.is_foreign(image, config.node_id),
         known_topic_id: known.known_topic_id(image, config.node_id),
+        long_work: in_place,
         ..config
     };
     let logs = LogManager::open(storage, config, now, &|partition| {
@@ -30,6 +32,14 @@ pub fn open_logs(
             .map_or_else(LogConfig::default, |topic| log_config(&topic.config))
     })?;
     Ok((Arc::new(logs), known))
+}
+
+/// Runs blocking work on this thread. If it is a worker of the runtime, another thread takes over its tasks.
+fn in_place(work: &mut dyn FnMut()) {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
 }
 
 /// Applies the first metadata after a start. Logs that it does not place here are deleted or set aside; the

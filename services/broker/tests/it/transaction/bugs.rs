@@ -163,8 +163,7 @@ async fn t09_records_of_a_transaction_are_acknowledged_when_all_replicas_have_th
         let refused = producer.produce(weak).await.unwrap_err();
         assert_eq!((refused.code, refused.field.as_deref()), (ErrorCode::InvalidRequest, Some("acks")));
     }
-    let mut producer = producer;
-    assert_eq!(code(producer.commit().await), ErrorCode::InvalidTransactionState, "nothing was written");
+    assert_eq!(setup.groups.transactions.get("p").partition_count(), 0, "nothing was written");
 }
 
 #[tokio::test]

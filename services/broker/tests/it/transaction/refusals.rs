@@ -78,7 +78,7 @@ async fn unknown_replaced_and_expired_ids_are_told_apart() {
 async fn two_commits_at_once_have_the_same_result() {
     let setup = setup().await;
     let mut producer = setup.producer("p").await;
-    assert_eq!(code(producer.commit().await), ErrorCode::InvalidTransactionState, "nothing to commit");
+    producer.commit().await.expect("an empty transaction can be committed");
     producer.send("t", 0, "a").await.unwrap();
     let commit = producer.ending(v1::TransactionOutcome::Commit);
     let channel = &setup.cluster.channel;

@@ -104,7 +104,7 @@ async fn a_request_behind_a_commit_is_answered_after_it() {
     let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
     stream.commit(commit_of(&producer), None).await;
     stream.send(produce_batch("t", 1, batch(&["plain"]), v1::Acks::Leader)).await;
-    assert_eq!(stream.commit_ack().await, (0, Err(ErrorCode::InvalidTransactionState)), "nothing to commit");
+    assert_eq!(stream.commit_ack().await, (0, Ok(1)));
     assert_eq!(stream.ack().await, (1, Ok(0)));
 }
 

@@ -49,6 +49,17 @@ fn earlier_outcomes_are_known_within_the_history() {
 }
 
 #[test]
+fn a_shard_that_is_behind_a_partition_does_not_use_its_epochs_again() {
+    let mut server = Server::new();
+    let first = server.init("a");
+    let ahead = ProducerIdentity { epoch: ProducerEpoch(2), ..first };
+    assert_eq!(found(&mut server, ahead, -1), None);
+    assert_eq!(server.init("a").id, first.id, "only a leader's question counts");
+    assert_eq!(found(&mut server, ahead, 0), None);
+    assert_ne!(server.init("a").id, first.id);
+}
+
+#[test]
 fn an_outcome_is_told_only_when_it_is_durable() {
     let mut server = Server::new();
     let who = server.init("a");

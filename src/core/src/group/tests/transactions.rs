@@ -41,15 +41,16 @@ fn end(group: &mut Group, producer_epoch: i16, outcome: Outcome) -> Vec<(i32, i6
 }
 
 #[test]
-fn a_marker_ends_only_its_own_transaction_and_what_is_older() {
+fn a_marker_ends_only_its_own_transaction() {
     let mut group = Group::default();
     add(&mut group, 0, 3, offset_of(1, 30));
     add(&mut group, 1, 4, offset_of(1, 40));
     add(&mut group, 2, 5, offset_of(1, 50));
-    assert_eq!(end(&mut group, 4, Outcome::Commit), [(1, 40)], "the oldest one was decided before");
-    assert_eq!(group.pending.len(), 1);
+    assert_eq!(end(&mut group, 4, Outcome::Commit), [(1, 40)], "the marker of the oldest one is lost");
+    assert_eq!(group.pending.len(), 2);
     assert_eq!(end(&mut group, 4, Outcome::Abort), [(1, 40)]);
     assert_eq!(end(&mut group, 5, Outcome::Commit), [(1, 40), (2, 50)]);
+    assert_eq!(end(&mut group, 3, Outcome::Commit), [(0, 30), (1, 40), (2, 50)]);
     assert!(group.pending.is_empty());
 }
 

@@ -181,14 +181,18 @@ fn a_producer_that_names_its_epoch_gets_the_next_one_once() {
 }
 
 #[test]
-fn only_an_open_transaction_can_be_committed() {
+fn a_transaction_has_one_outcome_and_may_be_empty() {
     let mut id = Id::default();
-    let first = id.init(None).unwrap();
+    let empty = id.init(None).unwrap();
     let invalid = ErrorCode::InvalidTransactionState;
-    assert_eq!(id.commit(first), Err(invalid));
+    let first = id.commit(empty).unwrap();
+    assert_eq!(
+        (id.abort(empty), id.commit(empty), id.join(empty, 0)),
+        (Err(invalid), Ok(first), Err(invalid))
+    );
     id.join(first, 0).unwrap();
     let second = id.commit(first).unwrap();
-    assert_eq!((id.abort(first), id.commit(second)), (Err(invalid), Err(invalid)));
+    assert_eq!(id.abort(first), Err(invalid));
     id.join(second, 0).unwrap();
     let third = id.abort(second).unwrap();
     assert_eq!((id.commit(second), id.abort(second)), (Err(invalid), Ok(third)));
@@ -401,5 +405,6 @@ fn a_commit_can_be_repeated_after_the_server_has_aborted_later_transactions() {
     id.join(fourth, 0).unwrap();
     id.time_out();
     id.init(None).unwrap();
-    assert_eq!(id.commit(first), Err(ErrorCode::ProducerFenced), "another producer has taken over");
+    assert_eq!(id.commit(first), Ok(second));
+    assert_eq!(id.commit(second), Err(ErrorCode::ProducerFenced), "another producer has taken over");
 }

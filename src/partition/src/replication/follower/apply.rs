@@ -34,6 +34,7 @@ pub fn apply(
     // Ignore a leader that was replaced meanwhile: the log may have been truncated and written again.
     if partition.following().is_some_and(|role| role.leader_epoch == epoch) {
         partition.followed(Offset(news.high_watermark));
+        log.note_leaders_end(Offset(news.high_watermark));
         log.raise_log_start(Offset(news.log_start_offset));
     }
     Ok(took)
