@@ -18,6 +18,7 @@ use crate::quorum::{Quorum, no_leader};
 use plan::{choose_leaders, plan_restore};
 use report::{Report, SetAsideTopic};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::SET_ASIDE_ACCESS;
@@ -38,12 +39,9 @@ const REPORT_WAIT: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of topics in one request.
 const MAX_TOPICS_PER_REQUEST: usize = 1_000;
-/// Recovery skips producer ids in steps of this size. A step is larger than the number of ids that a cluster
-/// allocates between two recoveries.
-const PRODUCER_ID_STEP: i64 = 1 << 32;
-/// Maximum number of steps to skip. The number is random: two recoveries from the same copy choose the same
-/// one with a probability of one in a million.
-const MAX_PRODUCER_ID_STEPS: i64 = 1 << 20;
+/// Recovery skips a random number of producer ids from this range: more than a cluster allocates between two
+/// recoveries. Ids stay below 2^53 for dozens of recoveries, so that readers of JSON do not round them.
+const SKIPPED_PRODUCER_IDS: Range<i64> = 1 << 32..1 << 47;
 /// Maximum size in bytes of the topic configurations in one command.
 const MAX_CONFIG_BYTES: usize = 2 << 20;
 
@@ -59,11 +57,13 @@ struct Received {
     reports: BTreeMap<BrokerId, Report>,
     /// Topics whose set-aside data a user wants to delete.
     deletions: BTreeSet<TopicId>,
+    /// Whether the restore of a topic has skipped producer ids. Once is enough for all topics.
+    has_skipped_ids: bool,
 }
 
 impl Received {
     fn new() -> Received {
-        Received { since: Instant::now(), reports: BTreeMap::new(), deletions: BTreeSet::new() }
+        Received { since: Instant::now(), reports: BTreeMap::new(), deletions: BTreeSet::new(), has_skipped_ids: false }
     }
 
     /// Data that brokers have set aside, by topic. Ignores reports of brokers that have registered again
@@ -332,9 +332,11 @@ impl Recoveries {
     }
 
     async fn propose_topic(&self, topic: RestoreTopic) -> Result<(MetadataVersion, u32), ApiError> {
-        let topic = RestoreTopic { skip_producer_ids: skip_producer_ids(), ..topic };
+        let skipped = if self.lock().has_skipped_ids { 0 } else { skip_producer_ids() };
+        let topic = RestoreTopic { skip_producer_ids: skipped, ..topic };
         let (name, partitions) = (topic.name.clone(), topic.replicas.len());
         let (version, _) = self.quorum.propose(&Command::Recovery(Recovery::Restore(topic))).await?;
+        self.lock().has_skipped_ids = true;
         tracing::info!(topic = %name, partitions, "topic restored from data that brokers had set aside");
         Ok((version, u32::try_from(partitions).unwrap_or(u32::MAX)))
     }
@@ -455,5 +457,5 @@ fn check_count(topics: usize) -> Result<(), ApiError> {
 }
 
 fn skip_producer_ids() -> i64 {
-    rand::random_range(1..=MAX_PRODUCER_ID_STEPS) * PRODUCER_ID_STEP
+    rand::random_range(SKIPPED_PRODUCER_IDS)
 }

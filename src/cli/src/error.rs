@@ -53,7 +53,7 @@ impl CliError {
         }
         let missing = crate::output::comma(missing);
         let message =
-            format!("the list is incomplete: these partitions of {topic} have no leader: {missing}");
+            format!("the list is incomplete: no coordinator serves these partitions of {topic}: {missing}");
         Err(CliError::failed(message).with_hint("see why: thalweg cluster health"))
     }
 

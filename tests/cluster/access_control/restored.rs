@@ -165,7 +165,8 @@ fn a_restore_without_a_broker_needs_a_command_and_its_return_changes_nothing() {
     // The saved copy survives a crash during the wait.
     guarded.cluster.broker(1).kill();
     guarded.cluster.broker(1).start();
-    guarded.assert_refused(1, "billing");
+    guarded.by(1, "billing", &["token", "whoami"]).refused(&["are being restored"]);
+    guarded.by(1, "admin", &["token", "list"]).refused(&["are being restored"]);
     guarded.admin(&["cluster", "set-aside", "restore", "@access"]);
     guarded.await_token(1, "revoked");
     guarded.admin(&["token", "delete", &revoked]);
@@ -174,4 +175,36 @@ fn a_restore_without_a_broker_needs_a_command_and_its_return_changes_nothing() {
     guarded.await_token(2, "billing");
     guarded.assert_refused(2, "revoked");
     guarded.admin(&["cluster", "health", "--timeout-ms", "60000"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_older_copy_that_follows_empty_controllers_does_not_bring_a_revoked_token_back() {
+    let mut guarded = Guarded::start();
+    let (cluster_id, folder) = (guarded.cluster_id(), guarded.cluster.controller_dir(1));
+    let revoked = guarded.create_token("revoked");
+    guarded.cluster.controller(1).stop();
+    copy_folder(&folder, &folder.with_extension("copy"));
+    guarded.cluster.controller(1).start();
+    eventually("a change is accepted", || {
+        (guarded.by(1, "admin", &["acl", "add", "billing", "read", "events"]).code == 0).then_some(())
+    });
+    guarded.admin(&["token", "delete", &revoked]);
+    guarded.create_token("billing");
+
+    for is_empty in [true, false] {
+        [1, 2].into_iter().for_each(|id| guarded.cluster.broker(id).stop());
+        if is_empty {
+            guarded.lose_controller(&cluster_id);
+        } else {
+            guarded.cluster.controller(1).stop();
+            copy_folder(&folder.with_extension("copy"), &folder);
+            guarded.cluster.controller(1).start();
+        }
+        [1, 2].into_iter().for_each(|id| guarded.cluster.broker(id).start());
+        for broker in [1, 2] {
+            guarded.await_token(broker, "billing");
+            guarded.assert_refused(broker, "revoked");
+        }
+    }
 }

@@ -154,7 +154,7 @@ fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
 
     let abort = "transaction abort --partition t:0 --producer-id 777777 --first-offset 1";
     let listed = dev.cli(&["transaction", "list", "--topic", "t"]).run().ok().text();
-    assert!(listed.contains(abort), "{listed}");
+    assert!(listed.contains("transaction resolve --producer-id 777777 --producer-epoch 0"), "{listed}");
     let abort: Vec<&str> = abort.split(' ').collect();
     dev.cli(&abort).run().ok();
     eventually("readers get the later records", || (committed(&dev, "t") == "before\nafter\n").then_some(()));
@@ -263,7 +263,7 @@ fn commands_say_what_an_open_transaction_changes() {
     let mut producer = RunningCommand::start(&args);
     producer.write(b"open\n");
     assert!(String::from_utf8(producer.line()).unwrap().starts_with(OPEN));
-    let held_back = "an open transaction holds back what follows offset 1 in t-0";
+    let held_back = "an open transaction holds back the records from offset 1 in t-0";
     for (line, words) in [
         (export, "add --isolation read_committed"),
         ("consume t --from-beginning --isolation read_committed --until-end", held_back),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_core::access::{
-    AccessImage, Decision, Operation, Principal, Resource, Token, bearer_token, token_id,
+    AccessImage, BEING_RESTORED, Decision, Operation, Principal, Resource, Token, bearer_token, token_id,
 };
 use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
 use thalweg_oidc::{Provider, TokenError};
@@ -213,10 +213,12 @@ impl AccessControl {
             }
             return Ok(Some(credential));
         }
-        let token = self
-            .valid_token(presented, hash)
-            .await
-            .ok_or_else(|| refused("the token is not valid: it is unknown, revoked or expired"))?;
+        let token = self.valid_token(presented, hash).await.ok_or_else(|| {
+            match self.with_image(AccessImage::restoring) {
+                Some(_) => refused(&format!("the token is not valid now: {BEING_RESTORED}")),
+                None => refused("the token is not valid: it is unknown, revoked or expired"),
+            }
+        })?;
         let (principal, expires) = (token.principal.clone(), token.expires);
         Ok(Some(Credential { principal, token: Some(token), expires }))
     }

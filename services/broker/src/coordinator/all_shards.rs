@@ -18,13 +18,16 @@ use thalweg_proto::internal::v1::group_reply::Reply;
 /// How long a partial list waits for shards whose partitions have no leader. A coordinator that has loaded
 /// such a shard answers at once. No other coordinator can load it.
 const LEADERLESS_WAIT: Duration = Duration::from_secs(2);
+/// How long a partial list waits for other shards, such as one whose records are damaged. It is long enough
+/// for a change of coordinator.
+const UNSERVED_WAIT: Duration = Duration::from_secs(10);
 
 /// Asks every coordinator about the shards of `topic` that it serves. `call` builds the call for some shards,
 /// and `items` takes the list out of its reply. The result has the items of all shards, in no order, or the
 /// call fails. If a shard moves meanwhile, its items can be there twice. Keep the charge as long as the
 /// items.
 ///
-/// With `allow_partial`, shards whose partitions have no leader may be missing. Their numbers are returned.
+/// With `allow_partial`, some shards may be missing. Their numbers are returned.
 ///
 /// Errors: `COORDINATOR_NOT_AVAILABLE`, and those of the coordinators.
 pub async fn list<T>(
@@ -42,17 +45,32 @@ pub async fn list<T>(
             shards.insert(shard.get());
         }
     }
+    let waiting = if allow_partial { &caller.within(UNSERVED_WAIT) } else { caller };
     let first = (!leaderless.is_empty()).then_some(led);
-    let (mut found, mut charge) = list_shards(node, caller, topic, first, &call, &items).await?;
-    if !leaderless.is_empty() {
-        let (caller, shards) = (caller.within(LEADERLESS_WAIT), Some(leaderless.clone()));
-        if let Ok((more, bytes)) = list_shards(node, &caller, topic, shards, &call, &items).await {
-            found.extend(more);
-            charge.grow(bytes.bytes());
-            leaderless.clear();
-        }
+    let Listed { mut found, mut charge, mut missing, error } =
+        list_shards(node, waiting, topic, first, &call, &items).await?;
+    let count = node.engine.metadata.image().topic(topic).map_or(0, |topic| topic.partitions.len());
+    if let Some(error) = error.filter(|_| !allow_partial || missing.is_empty() || missing.len() >= count) {
+        return Err(error);
     }
-    Ok((found, leaderless.into_iter().collect(), charge))
+    if !leaderless.is_empty() {
+        let caller = caller.within(LEADERLESS_WAIT);
+        let more = list_shards(node, &caller, topic, Some(leaderless), &call, &items).await?;
+        found.extend(more.found);
+        charge.grow(more.charge.bytes());
+        missing.extend(more.missing);
+    }
+    Ok((found, missing.into_iter().collect(), charge))
+}
+
+/// What the coordinators have answered until the caller's deadline.
+struct Listed<T> {
+    found: Vec<T>,
+    charge: Charge,
+    /// The shards without an answer.
+    missing: BTreeSet<i32>,
+    /// Why the list is incomplete, if it is.
+    error: Option<ApiError>,
 }
 
 /// The items of the shards in `open`, or of all shards.
@@ -63,7 +81,7 @@ async fn list_shards<T>(
     mut open: Option<BTreeSet<i32>>,
     call: &impl Fn(Vec<i32>) -> Call,
     items: &impl Fn(Reply) -> Result<Vec<T>, ApiError>,
-) -> Result<(Vec<T>, Charge), ApiError> {
+) -> Result<Listed<T>, ApiError> {
     let until = caller.until();
     let mut retry = LeaderRetry::new(&node.engine, until);
     let (mut found, mut charge) = (Vec::new(), node.answers.charge(0));
@@ -106,13 +124,14 @@ async fn list_shards<T>(
             }
         }
         if failed.is_empty() && !is_unknown {
-            return Ok((found, charge));
+            return Ok(Listed { found, charge, missing: failed, error: None });
         }
         if !retry.wait(&node.engine).await {
             let why = last.map_or_else(|| "no coordinator serves them".to_owned(), |error| error.message);
             let message =
                 format!("{} shards of {topic} have no coordinator at the moment: {why}", failed.len());
-            return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
+            let error = Some(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
+            return Ok(Listed { found, charge, missing: failed, error });
         }
         open = Some(failed).filter(|_| !is_unknown);
     }

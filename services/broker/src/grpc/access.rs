@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, AccessImage, AccessRule, Decision, PatternType, Principal, Resource, ResourceType,
+    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, PatternType, Principal, Resource, ResourceType,
     RoleMember, Token, TokenId, User, token_text,
 };
 use thalweg_partition::errors;
@@ -70,6 +70,12 @@ impl AccessHandler {
     fn image(&self) -> AccessImage {
         self.0.engine.metadata.image().access().clone()
     }
+
+    /// The data for a list. Fails during a restore, when a list would look empty.
+    fn complete_image(&self) -> Result<AccessImage, ApiError> {
+        let image = Some(self.image()).filter(|image| image.restoring().is_none());
+        image.ok_or_else(|| ApiError::new(ErrorCode::PolicyViolation, BEING_RESTORED))
+    }
 }
 
 fn check_count(count: usize, field: &str) -> Result<(), ApiError> {
@@ -116,7 +122,7 @@ impl AccessHandler {
         request: Request<v1::ListTokensRequest>,
     ) -> Result<Response<v1::ListTokensResponse>, Status> {
         let owner = selected(&request.get_ref().principal, "principal")?;
-        let (image, now) = (self.image(), self.0.engine.clock.now());
+        let (image, now) = (self.complete_image()?, self.0.engine.clock.now());
         let is_listed = |token: &&Arc<Token>| owner.as_ref().is_none_or(|owner| *owner == token.principal);
         let logins = image.logins().filter(is_listed).filter(|token| !token.is_expired(now));
         let mut tokens: Vec<_> = logins.map(|token| login_to_proto(token)).collect();
@@ -157,7 +163,7 @@ impl AccessHandler {
         &self,
         _: Request<v1::ListUsersRequest>,
     ) -> Result<Response<v1::ListUsersResponse>, Status> {
-        let (image, now) = (self.image(), self.0.engine.clock.now());
+        let (image, now) = (self.complete_image()?, self.0.engine.clock.now());
         let mut logins = BTreeMap::<&Principal, u32>::new();
         for token in image.logins().filter(|token| !token.is_expired(now)) {
             *logins.entry(&token.principal).or_default() += 1;
@@ -224,7 +230,7 @@ impl AccessHandler {
             PatternType::Literal => rule.name == request.resource_name || rule.name == "*",
             PatternType::Prefixed => request.resource_name.starts_with(&rule.name),
         };
-        let image = self.image();
+        let image = self.complete_image()?;
         let found = image.rules().iter().filter(|rule| who.as_ref().is_none_or(|who| *who == rule.principal));
         let found = found.filter(|rule| kind.is_none_or(|kind| kind == rule.resource_type)).filter(applies);
         let mut rules: Vec<_> = found.collect();
@@ -255,7 +261,7 @@ impl AccessHandler {
     ) -> Result<Response<v1::ListRolesResponse>, Status> {
         let request = request.into_inner();
         let who = selected(&request.principal, "principal")?;
-        let image = self.image();
+        let image = self.complete_image()?;
         let found = image.members().filter(|member| who.as_ref().is_none_or(|who| *who == member.principal));
         let mut members: Vec<_> = found.map(|member| member_to_proto(&member)).collect();
         members.retain(|member| request.role.is_empty() || request.role == member.role);
@@ -277,7 +283,7 @@ impl AccessHandler {
         &self,
         _: Request<v1::ListQuotasRequest>,
     ) -> Result<Response<v1::ListQuotasResponse>, Status> {
-        let quotas = self.image().quotas().map(quota_to_proto).collect();
+        let quotas = self.complete_image()?.quotas().map(quota_to_proto).collect();
         Ok(Response::new(v1::ListQuotasResponse { quotas }))
     }
 

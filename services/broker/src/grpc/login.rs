@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, User, token_text,
+    AccessChange, BEING_RESTORED, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, User, token_text,
 };
 use thalweg_proto::access::{login_to_proto, principal};
 use thalweg_proto::v1::login_service_server::LoginService;
@@ -36,6 +36,9 @@ impl LoginHandler {
         lifetime: i64,
     ) -> Result<(String, Login), ApiError> {
         let node = &self.0;
+        if node.engine.metadata.image().access().restoring().is_some() {
+            return Err(ApiError::new(ErrorCode::Unauthenticated, BEING_RESTORED));
+        }
         let known = node.engine.metadata.image().access().user(user.as_str()).cloned();
         let known = known.as_ref().map(|user| &user.password);
         node.passwords.check((user, from), known, password).await?;

@@ -50,7 +50,14 @@ impl Recoveries {
         let current = received.reports.iter().filter(|(id, report)| report.is_current(image, **id));
         let reports = current.filter_map(|(id, report)| Some((*id, report.access.as_ref()?))).collect();
         let forced = image.access().restoring().filter(|at| at.forced).map(|at| at.copy);
-        newest(&reports, image.access().stamp().generation, forced)
+        let generation = image.access().stamp().generation;
+        let mut newest = newest(&reports, generation, forced)?;
+        if newest.stamp.generation > generation {
+            // The copy comes from a restore into empty controllers, so the two histories may have nothing in
+            // common. It is still newer than what these controllers had when they started.
+            newest.parted = newest.parted.max(image.version_before_leadership());
+        }
+        Some(newest)
     }
 
     /// Begins the restore if that is safe, and tells a broker that has reported what happens next.

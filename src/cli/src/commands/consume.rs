@@ -29,7 +29,6 @@ pub async fn run(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
 
 async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     let client = connect(global).await?;
-    tokio::spawn(exit_on_second_signal("stopped before all records were printed"));
     for topic in &args.topics {
         check_topic(&client, topic, &args).await?;
     }
@@ -40,10 +39,16 @@ async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     let mut reader = standalone::Reader::start(&client, &args).await?;
     tokio::select! {
         printed = reader.print(&mut printer, &args) => printed?,
-        stopped = stop_signal() => stopped?,
+        stopped = stop_printing() => stopped?,
     }
     printer.flush()?;
     printer.check_count(&args)
+}
+
+/// Waits for a signal. Until this is called, a signal ends the process at once.
+async fn stop_printing() -> Result<(), CliError> {
+    tokio::spawn(exit_on_second_signal("stopped before all records were printed"));
+    stop_signal().await
 }
 
 /// Refuses to read an internal topic without `--include-internal`.

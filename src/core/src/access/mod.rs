@@ -24,7 +24,7 @@ pub(crate) use image::StoredAccess;
 pub use image::{AccessChange, AccessImage};
 pub use principal::{Principal, PrincipalError};
 pub use quota::{MIN_BYTE_RATE, Quota};
-pub use restore::{AccessRestore, AccessStamp, Restoring, SET_ASIDE_ACCESS};
+pub use restore::{AccessRestore, AccessStamp, BEING_RESTORED, Restoring, SET_ASIDE_ACCESS};
 pub use rule::{AccessRule, Operation, PatternType, Resource, ResourceType, RoleMember};
 pub use rules::{AccessRules, Decision};
 pub use text::{OperationError, ResourcePattern, ResourcePatternError};

@@ -16,6 +16,10 @@ use serde::{Deserialize, Serialize};
 /// The name of the brokers' copies in `thalweg cluster set-aside`. No topic can have this name.
 pub const SET_ASIDE_ACCESS: &str = "@access";
 
+/// Why access data cannot be used or changed during a restore.
+pub const BEING_RESTORED: &str =
+    "users, tokens, rules, roles and quotas are being restored from the brokers; see: thalweg cluster health";
+
 /// The age of access data. Newer data has a greater stamp, also in another history of the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct AccessStamp {
@@ -117,9 +121,7 @@ impl AccessImage {
         changes: &[AccessChange],
     ) -> Result<(), Refusal> {
         if self.restoring.is_some() {
-            let message = "users, tokens, rules, roles and quotas are being restored from the brokers; try \
-                           again, or see: thalweg cluster health";
-            return Err(Refusal::new(ErrorCode::ControllerNotAvailable, message));
+            return Err(Refusal::new(ErrorCode::ControllerNotAvailable, BEING_RESTORED));
         }
         self.apply(version, changes)
     }

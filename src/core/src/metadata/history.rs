@@ -63,6 +63,11 @@ impl MetadataImage {
         Position { version: self.version, leadership }
     }
 
+    /// The last version before the current leadership.
+    pub fn version_before_leadership(&self) -> MetadataVersion {
+        self.leaderships.last().map(|last| last.after).unwrap_or_default()
+    }
+
     /// The last position of each remembered leadership, the oldest first.
     pub fn positions(&self) -> impl Iterator<Item = Position> {
         let ends = self.leaderships.iter().skip(1).map(|next| next.after).chain([self.version]);

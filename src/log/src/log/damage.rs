@@ -209,6 +209,7 @@ impl Log {
                 next: base,
                 end: next,
                 last_epoch: LeaderEpoch::NONE,
+                has_dropped: false,
             })),
             Err(err) => {
                 self.release_cleaning();
@@ -344,6 +345,8 @@ pub struct SegmentRepair {
     next: Offset,
     end: Offset,
     last_epoch: LeaderEpoch,
+    /// Whether some records were given up.
+    has_dropped: bool,
 }
 
 impl SegmentRepair {
@@ -456,6 +459,7 @@ impl SegmentRepair {
             let epoch = epochs.epoch_at(self.next).unwrap_or(epoch);
             self.append(&empty_batch(self.next, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
         }
+        self.has_dropped = true;
         Ok(Some(start..gap_end))
     }
 
@@ -474,9 +478,10 @@ impl SegmentRepair {
         self.log.damage().remove(&self.old.base());
         self.log.check_segment_at(self.old.base());
         self.log.resume_cleaning();
+        let copy = if self.has_dropped { "a copy without the dropped records" } else { "another replica's copy" };
         tracing::info!(
             partition = %self.log.topic_partition(), segment = %self.old.base(), bytes,
-            "a damaged segment was replaced by another replica's copy"
+            "a damaged segment was replaced by {copy}"
         );
         Ok(())
     }

@@ -84,7 +84,7 @@ pub async fn end_of(
     let end = end.map_err(CliError::failed)?;
     if end < all {
         eprintln!(
-            "note: an open transaction holds back what follows offset {end} in {topic}-{partition}: thalweg transaction list \
+            "note: an open transaction holds back the records from offset {end} in {topic}-{partition}: thalweg transaction list \
              --topic {topic}"
         );
     }

@@ -8,7 +8,6 @@ use super::topics::PatternTopics;
 use crate::args::records::{ConsumeArgs, ResetTo};
 use crate::error::CliError;
 use crate::output::check_reader;
-use crate::signals::stop_signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -73,7 +72,7 @@ pub async fn run(client: &Client, group: &str, args: &ConsumeArgs, printer: Prin
     let mut member = Member { consumer, shared, interval, ends };
     let printed = tokio::select! {
         printed = member.print(client, group, args) => printed,
-        stopped = stop_signal() => stopped,
+        stopped = super::stop_printing() => stopped,
     };
     let shared = Arc::clone(&member.shared);
     let left = member.leave().await;
