@@ -93,16 +93,25 @@ async fn a_leader_that_is_cut_off_steps_down_and_acknowledges_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_proposal_overtaken_by_another_leaders_is_dropped_for_sure() {
-    let cluster = Cluster::start(&ALL);
-    let old = cluster.leader().await;
-    cluster.net.isolate(old, &ALL);
-    let handle = cluster.handle(old).clone();
-    let overtaken = tokio::spawn(async move { handle.propose("lost".into()).await });
-    let new = cluster.leader_other_than(&[old]).await;
-    let (index, _) = cluster.propose(new, "won").await.unwrap();
-    cluster.net.heal();
-    cluster.converge(&ALL, index).await;
-    assert_eq!(overtaken.await.unwrap(), Err(RaftError::Dropped));
+    // raft-rs draws its election timeouts at random. If the election takes longer than the old leader waits
+    // for its proposal, that one cannot know the outcome.
+    for _ in 0..10 {
+        let cluster = Cluster::start(&ALL);
+        let old = cluster.leader().await;
+        cluster.net.isolate(old, &ALL);
+        let handle = cluster.handle(old).clone();
+        let overtaken = tokio::spawn(async move { handle.propose("lost".into()).await });
+        let new = cluster.leader_other_than(&[old]).await;
+        let (index, _) = cluster.propose(new, "won").await.unwrap();
+        let has_given_up = overtaken.is_finished();
+        cluster.net.heal();
+        cluster.converge(&ALL, index).await;
+        match overtaken.await.unwrap() {
+            Err(RaftError::Dropped) if !has_given_up => return,
+            outcome => assert_eq!(outcome, Err(RaftError::OutcomeUnknown)),
+        }
+    }
+    panic!("the old leader never learned that its proposal was dropped");
 }
 
 #[tokio::test(start_paused = true)]
