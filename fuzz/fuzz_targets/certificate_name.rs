@@ -6,10 +6,11 @@ use libfuzzer_sys::fuzz_target;
 use thalweg_core::access::Principal;
 
 fuzz_target!(|certificate: &[u8]| {
+    thalweg_tls::decode_text(certificate);
     if let Some(name) = thalweg_tls::principal(&certificate.into()) {
         // Names that cannot be a principal are refused later.
         if let Ok(principal) = name.parse::<Principal>() {
-            assert_eq!(principal.as_str(), name);
+            assert_eq!(principal.as_str().parse(), Ok(principal.clone()));
         }
     }
 });

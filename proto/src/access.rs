@@ -21,6 +21,7 @@ pub fn operation(operation: i32) -> Option<Operation> {
         v1::AccessOperation::Describe => Operation::Describe,
         v1::AccessOperation::DescribeConfigs => Operation::DescribeConfigs,
         v1::AccessOperation::AlterConfigs => Operation::AlterConfigs,
+        v1::AccessOperation::Operate => Operation::Operate,
     })
 }
 
@@ -36,6 +37,7 @@ pub const fn operation_to_proto(operation: Operation) -> v1::AccessOperation {
         Operation::Describe => v1::AccessOperation::Describe,
         Operation::DescribeConfigs => v1::AccessOperation::DescribeConfigs,
         Operation::AlterConfigs => v1::AccessOperation::AlterConfigs,
+        Operation::Operate => v1::AccessOperation::Operate,
     }
 }
 
@@ -286,7 +288,9 @@ mod tests {
     fn changes_survive_the_way_to_the_controllers() {
         let role = Principal::role("ops").unwrap();
         let user = Principal::user("a").unwrap();
-        let rules = Operation::EACH.into_iter().flat_map(|operation| {
+        assert_eq!(operation(v1::AccessOperation::Operate.into()), Some(Operation::Operate));
+        let of_topics = Operation::EACH.into_iter().filter(|operation| *operation != Operation::Operate);
+        let rules = of_topics.flat_map(|operation| {
             let kinds = [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId];
             let patterns = [PatternType::Literal, PatternType::Prefixed];
             let role = role.clone();

@@ -8,11 +8,14 @@ mod connections;
 mod frames;
 mod names;
 mod oidc;
+mod owners;
 mod paths;
 mod resets;
 mod restored;
+mod roles;
 mod secrets;
 mod server_ports;
+mod servers;
 mod warnings;
 
 use crate::harness::{Certificates, Cli, Dev, Output, RunningCommand, eventually};
@@ -302,4 +305,31 @@ fn commands_use_the_address_and_the_token_of_a_profile() {
     assert!(saved.contains(&secured.dev.addr().to_string()), "{saved}");
     assert_eq!(run(Cli::new(&["profile", "list"])).text(), "* prod\n");
     assert_eq!(run(Cli::new(&["token", "whoami"])).text(), "user:billing\n");
+}
+
+#[test]
+fn running_commands_take_a_new_token_at_once_and_end_soon_without_one() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "events", "--partitions", "1"]);
+    secured.admin(&["acl", "add", "billing", "read,write", "events"]);
+    secured.user("billing");
+    let (bootstrap, file) = (secured.dev.addr().to_string(), secured.token_file("billing"));
+    let connect = ["events", "--bootstrap", bootstrap.as_str(), "--token-file", &file];
+    let mut reader = RunningCommand::start(&[&["consume", "--from-beginning"][..], &connect].concat());
+    let mut writer = RunningCommand::start(&[&["produce"][..], &connect].concat());
+    assert!(writer.write(b"before\n"));
+    assert_eq!(reader.line(), b"before");
+
+    let old = secured.token_id("billing");
+    secured.user("billing");
+    secured.admin(&["token", "delete", &old]);
+    assert!(writer.write(b"after\n"));
+    assert_eq!(reader.line(), b"after");
+
+    secured.admin(&["token", "delete", &secured.token_id("billing")]);
+    assert!(writer.write(b"never\n"));
+    writer.close_stdin();
+    assert_eq!(writer.wait().code(), Some(1));
+    // The delivery timeout is 120 s.
+    assert!(writer.stderr_text().contains("within 5s"), "{}", writer.stderr_text());
 }

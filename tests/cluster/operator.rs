@@ -107,7 +107,7 @@ impl Kubernetes {
     }
 
     /// Creates an operator without starting it.
-    fn operator(&self, folder: &Path) -> Server {
+    fn operator(&self, folder: &Path, more: &[&str]) -> Server {
         let config = json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "c",
             "clusters": [{"name": "c", "cluster": {"server": self.api.url()}}],
@@ -118,7 +118,7 @@ impl Kubernetes {
         std::fs::write(&file, config.to_string()).unwrap();
         let args =
             ["operator", "--identity", "operator-1", "--resync", "1s", "--step", "200ms", "--quiet", "3s"];
-        let mut args: Vec<String> = args.map(str::to_owned).to_vec();
+        let mut args: Vec<String> = args.iter().chain(more).map(|arg| (*arg).to_owned()).collect();
         args.extend(["--kubeconfig".to_owned(), file.to_str().unwrap().to_owned()]);
         Server::new("operator", None, args, folder.join("operator.log"))
     }
@@ -136,7 +136,7 @@ fn topics_and_brokers_follow_their_resources() {
     let kubernetes = Kubernetes::start();
     let mut cluster = Cluster::start_with(Setup { controllers: 1, ..Setup::default() });
     let folder = tempfile::tempdir().unwrap();
-    let mut operator = kubernetes.operator(folder.path());
+    let mut operator = kubernetes.operator(folder.path(), &[]);
     kubernetes.put_set(3);
     kubernetes.put_cluster(&cluster, 3);
     assert_eq!(operator.start(), "operator-1");
@@ -230,10 +230,15 @@ fn topics_and_brokers_follow_their_resources() {
 #[test]
 fn a_user_has_a_token_and_rights_until_its_resource_is_deleted() {
     let kubernetes = Kubernetes::start();
-    // Callers are known, and the operator needs no token of its own.
-    let dev = Dev::start_with_variables(vec![("THALWEG_ACCESS_CONTROL", "permissive".to_owned())]);
     let folder = tempfile::tempdir().unwrap();
-    let mut operator = kubernetes.operator(folder.path());
+    let admin = folder.path().join("admin").to_str().unwrap().to_owned();
+    std::fs::write(&admin, "the-token-of-the-administrator").unwrap();
+    let dev = Dev::start_with_variables(vec![
+        ("THALWEG_ACCESS_CONTROL", "required".to_owned()),
+        ("THALWEG_ADMIN_TOKEN_FILE", admin.clone()),
+    ]);
+    let as_admin = ["--token-file", admin.as_str()];
+    let mut operator = kubernetes.operator(folder.path(), &as_admin);
     operator.start();
     let user = resource("users", "billing");
     let spec = json!({
@@ -251,8 +256,8 @@ fn a_user_has_a_token_and_rights_until_its_resource_is_deleted() {
     std::fs::write(&file, STANDARD.decode(secret["data"]["token"].as_str().unwrap()).unwrap()).unwrap();
     let known = dev.cli(&["token", "whoami", "--token-file", file.to_str().unwrap()]).run().ok();
     assert_eq!(known.text(), "user:billing, role:auditors\n");
-    dev.cli(&["acl", "check", "billing", "write", "invoices"]).run().ok();
-    let list = |what: &str| dev.cli(&[what, "list"]).run().ok().text();
+    dev.cli(&["acl", "check", "billing", "write", "invoices"]).args(as_admin).run().ok();
+    let list = |what: &str| dev.cli(&[what, "list"]).args(as_admin).run().ok().text();
     assert!(list("quota").contains("user:billing"));
 
     kubernetes.api.delete(&user);

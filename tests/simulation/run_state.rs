@@ -119,6 +119,8 @@ pub struct RunState {
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
     pub rights: RefCell<Vec<checker::Anomaly>>,
+    /// Whether topics can be set aside for a while, because the controllers are lost.
+    pub sets_aside: Cell<bool>,
     /// Number of producers that still copy records.
     pub copying: Cell<u32>,
     /// Whether all records were copied, so that these producers can end.
@@ -143,6 +145,7 @@ impl RunState {
             transactions: RefCell::default(),
             side_topics,
             rights: RefCell::default(),
+            sets_aside: Cell::new(false),
             copying: Cell::new(0),
             copied: Cell::new(false),
             unsettled: RefCell::default(),

@@ -45,6 +45,9 @@ pub struct RegisterBrokerRequest {
     /// The feature levels that the broker supports.
     #[prost(message, optional, tag = "10")]
     pub feature_levels: ::core::option::Option<FeatureLevels>,
+    /// Whether the broker refuses clients without a credential and rights.
+    #[prost(bool, tag = "11")]
+    pub requires_access: bool,
 }
 /// The result of the registration.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -463,6 +466,9 @@ pub struct AccessPart {
     /// The content. At most 2,000 changes.
     #[prost(message, repeated, tag = "5")]
     pub changes: ::prost::alloc::vec::Vec<AccessChange>,
+    /// The secret that binds producer ids to their owners: 16 bytes, or empty.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub owners_key: ::prost::bytes::Bytes,
 }
 /// The state of the restore of access data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2834,10 +2840,16 @@ pub struct GroupCall {
     /// The span of the client's call. Absent: the call is not traced.
     #[prost(message, optional, tag = "4")]
     pub trace_context: ::core::option::Option<super::super::v1::TraceContext>,
-    /// The principal whose access rules limit the topics that a group member gets. Empty: the member may read
-    /// all topics.
+    /// The caller. A group member belongs to it, and gets only the topics that it may read. Empty: the broker
+    /// does not check access.
     #[prost(string, tag = "5")]
     pub reader: ::prost::alloc::string::String,
+    /// The roles that the caller's identity provider gives it, each as `role:NAME`.
+    #[prost(string, repeated, tag = "6")]
+    pub reader_roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether no rule applies to the caller.
+    #[prost(bool, tag = "7")]
+    pub reader_is_super_user: bool,
     /// The call.
     #[prost(
         oneof = "group_call::Call",
@@ -4071,6 +4083,9 @@ pub struct DescribeProblemsResponse {
     /// The problems. At most 1,000.
     #[prost(message, repeated, tag = "1")]
     pub problems: ::prost::alloc::vec::Vec<super::super::v1::Problem>,
+    /// As in thalweg.v1.DescribeClusterResponse.
+    #[prost(string, repeated, tag = "2")]
+    pub security_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The records to read from a replica.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -346,7 +346,7 @@ pub enum AccessOperation {
     Create = 4,
     /// Delete a topic, its records, or a group.
     Delete = 5,
-    /// Add partitions to a topic; change the cluster, its access rules and its tokens.
+    /// Add partitions to a topic; change the cluster, and access within the caller's own rights.
     Alter = 6,
     /// See that something exists, and describe it. Included in READ, WRITE, DELETE and ALTER.
     Describe = 7,
@@ -354,6 +354,8 @@ pub enum AccessOperation {
     DescribeConfigs = 8,
     /// Change the configuration of a topic.
     AlterConfigs = 9,
+    /// Run the cluster: drain brokers, move partitions, elect leaders. Only for the cluster. Included in ALTER.
+    Operate = 10,
 }
 impl AccessOperation {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -372,6 +374,7 @@ impl AccessOperation {
             Self::Describe => "ACCESS_OPERATION_DESCRIBE",
             Self::DescribeConfigs => "ACCESS_OPERATION_DESCRIBE_CONFIGS",
             Self::AlterConfigs => "ACCESS_OPERATION_ALTER_CONFIGS",
+            Self::Operate => "ACCESS_OPERATION_OPERATE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -387,6 +390,7 @@ impl AccessOperation {
             "ACCESS_OPERATION_DESCRIBE" => Some(Self::Describe),
             "ACCESS_OPERATION_DESCRIBE_CONFIGS" => Some(Self::DescribeConfigs),
             "ACCESS_OPERATION_ALTER_CONFIGS" => Some(Self::AlterConfigs),
+            "ACCESS_OPERATION_OPERATE" => Some(Self::Operate),
             _ => None,
         }
     }
@@ -7608,8 +7612,8 @@ pub struct DescribeClusterResponse {
     /// Problems on the brokers that answered, ordered by broker. At most 1,000 of each broker.
     #[prost(message, repeated, tag = "13")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// What makes the broker that answered unsafe to use in an open network, one sentence each. The cluster
-    /// works anyway.
+    /// What makes the brokers unsafe in an open network, certificates that expire within 14 days, and identity
+    /// providers that do not answer, one sentence each. The cluster works anyway.
     #[prost(string, repeated, tag = "14")]
     pub security_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -9103,7 +9107,7 @@ pub struct ListGroupsRequest {
     /// Only list groups in these states; empty: all groups.
     #[prost(enumeration = "GroupState", repeated, tag = "1")]
     pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Whether to answer although the coordinators cannot serve shards whose partitions have no leader. The
+    /// Whether to answer although the coordinators cannot serve some shards within 10 seconds. The
     /// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
     #[prost(bool, tag = "2")]
     pub allow_partial: bool,
@@ -10715,7 +10719,7 @@ pub struct ListTransactionsRequest {
     /// The next_page_token of the previous page; empty for the first page.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
-    /// Whether to answer although the coordinators cannot serve shards whose partitions have no leader. The
+    /// Whether to answer although the coordinators cannot serve some shards within 10 seconds. The
     /// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
     #[prost(bool, tag = "4")]
     pub allow_partial: bool,

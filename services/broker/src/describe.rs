@@ -253,6 +253,7 @@ mod tests {
             log_dirs: vec!["d".into()],
             clean_shutdown_epoch: None,
             damaged: false,
+            requires_access: false,
         }));
         let Response::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };
         propose(Command::UnfenceBroker(BrokerRef { id, epoch }));

@@ -37,6 +37,7 @@ mod stopping;
 mod trace;
 mod transaction;
 mod unreachable_brokers;
+mod warnings;
 
 pub use access::{AccessConfig, AccessMode, SecretHash};
 pub use broker::{

@@ -3,10 +3,12 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use thalweg_core::access::Principal;
 use thalweg_core::group::{GroupId, MemberId};
 use tokio::sync::oneshot;
 
-type Key = (GroupId, MemberId);
+/// With the caller, so that nobody ends the stream of another principal's member.
+type Key = (GroupId, MemberId, Option<Principal>);
 
 /// The members with a stream.
 #[derive(Debug, Clone, Default)]
@@ -32,8 +34,8 @@ pub struct StreamGuard {
 
 impl MemberStreams {
     /// Registers a stream. An earlier stream of the same member ends.
-    pub fn register(&self, group: GroupId, member: MemberId) -> StreamGuard {
-        let key = (group, member);
+    pub fn register(&self, group: GroupId, member: MemberId, caller: Option<Principal>) -> StreamGuard {
+        let key = (group, member, caller);
         let (sender, replaced) = oneshot::channel();
         let number = {
             // The map is consistent after each step, so a poisoned lock can be used.
@@ -75,7 +77,7 @@ mod tests {
         let id = |member| (GroupId::new("g").unwrap(), MemberId::new(member).unwrap());
         let register = |member| {
             let (group, member) = id(member);
-            streams.register(group, member)
+            streams.register(group, member, None)
         };
         let (mut first, mut other) = (register("a"), register("b"));
         assert!(first.replaced().now_or_never().is_none());

@@ -136,8 +136,19 @@ static RECOVERED: Family = Family::gauge(
     &["directory"],
 );
 
+static REFUSED_CREDENTIALS: Family = Family::counter(
+    "thalweg_access_refused_credentials_total",
+    "Calls and logins without a valid credential. With --access-control permissive, the calls are served anyway.",
+    &[],
+);
+static DENIED: Family = Family::counter(
+    "thalweg_access_denied_total",
+    "How often a caller lacked a right. With --access-control permissive, most such calls are served anyway.",
+    &[],
+);
+
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 39] = [
+pub static FAMILIES: [&Family; 41] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -177,6 +188,8 @@ pub static FAMILIES: [&Family; 39] = [
     &FLUSH_QUEUE,
     &RECOVERY,
     &RECOVERED,
+    &REFUSED_CREDENTIALS,
+    &DENIED,
 ];
 
 /// Reports the metrics of one broker for as long as the broker exists.
@@ -301,6 +314,8 @@ impl Source for BrokerSource {
         totals.report(samples);
         transactions::report_markers(&node, samples);
         budgets(&node, samples);
+        samples.count(&REFUSED_CREDENTIALS, &[], node.access.audit().refused_credentials());
+        samples.count(&DENIED, &[], node.access.audit().denials());
         let catch_up = node.engine.replicas.catch_up();
         samples.count(&CATCH_UP, &[], catch_up.given_bytes());
         samples.count(&CATCH_UP_HELD, &[], catch_up.held_back());

@@ -12,6 +12,8 @@ use crate::produce::fence::SeenLeases;
 use crate::producer_ids::ProducerIds;
 use crate::stopping::Stopping;
 use crate::transaction::marker_counts::MarkerCounts;
+use crate::transaction::producers::TransactionalProducers;
+use crate::warnings::OtherCertificates;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_partition::Engine;
@@ -60,6 +62,10 @@ pub struct Node {
     pub marker_counts: MarkerCounts,
     /// The producer ids that this broker hands out.
     pub producer_ids: ProducerIds,
+    /// The transactional ids of the producers that write here.
+    pub transactional_producers: TransactionalProducers,
+    /// When the certificates of controllers and coordinators end.
+    pub other_certificates: OtherCertificates,
 }
 
 impl Node {

@@ -1,6 +1,8 @@
 //! Ids for idempotent producers. The broker takes them from blocks that the controllers allocate.
 
+use crate::access::{Access, owned};
 use crate::controller::ControllerLink;
+use crate::node::Node;
 use std::ops::Range;
 use std::time::Duration;
 use thalweg_core::{BrokerId, ProducerEpoch, ProducerId};
@@ -18,22 +20,6 @@ impl ProducerIds {
     /// Starts without ids. The first call fetches a block.
     pub fn new() -> ProducerIds {
         ProducerIds::default()
-    }
-
-    /// Serves InitProducer. Returns a new id with epoch 0, or the caller's id with its next epoch. A caller
-    /// whose id has no epochs left gets a new id.
-    pub async fn init(
-        &self,
-        link: &ControllerLink,
-        me: BrokerId,
-        within: Duration,
-        request: v1::InitProducerRequest,
-    ) -> Result<v1::InitProducerResponse, ApiError> {
-        let (id, epoch) = match next_epoch(&request)? {
-            Some((id, epoch)) => (id, epoch),
-            None => (self.next(link, me, within).await?, ProducerEpoch(0)),
-        };
-        Ok(v1::InitProducerResponse { producer_id: id.get(), producer_epoch: i32::from(epoch.get()) })
     }
 
     /// An id that nobody uses.
@@ -55,6 +41,25 @@ impl ProducerIds {
             )
         })
     }
+}
+
+/// Serves InitProducer without a transactional id. Returns a new id with epoch 0, or the caller's id with its next
+/// epoch. A caller gets a new id if the one that it names has no epochs left, or belongs to somebody else.
+pub async fn init(
+    node: &Node,
+    access: &Access,
+    within: Duration,
+    request: v1::InitProducerRequest,
+) -> Result<v1::InitProducerResponse, ApiError> {
+    let (id, epoch) = match next_epoch(&request)?.filter(|(id, _)| access.may_use(*id)) {
+        Some(kept) => kept,
+        None => {
+            let id = node.producer_ids.next(&node.controller, node.config.node_id, within).await?;
+            let owner = node.access.owners_key().zip(access.principal());
+            (owner.map_or(id, |(key, owner)| owned(&key, Some(owner), id)), ProducerEpoch(0))
+        }
+    };
+    Ok(v1::InitProducerResponse { producer_id: id.get(), producer_epoch: i32::from(epoch.get()) })
 }
 
 /// The caller's id with its next epoch; `None` if the caller needs a new id.

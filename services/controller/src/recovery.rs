@@ -63,7 +63,12 @@ struct Received {
 
 impl Received {
     fn new() -> Received {
-        Received { since: Instant::now(), reports: BTreeMap::new(), deletions: BTreeSet::new(), has_skipped_ids: false }
+        Received {
+            since: Instant::now(),
+            reports: BTreeMap::new(),
+            deletions: BTreeSet::new(),
+            has_skipped_ids: false,
+        }
     }
 
     /// Data that brokers have set aside, by topic. Ignores reports of brokers that have registered again

@@ -80,6 +80,7 @@ mod tests {
             log_dirs: vec!["d".to_owned()],
             clean_shutdown_epoch: None,
             damaged: false,
+            requires_access: false,
         }));
         let broker = BrokerRef { id: BrokerId(1), epoch: registered.broker(BrokerId(1)).unwrap().epoch };
         let alive = run(Command::UnfenceBroker(broker));

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_client::Token;
 use thalweg_core::units::parse_duration;
-use thalweg_tls::Tls;
+use thalweg_tls::{ServerOptions, Tls};
 
 /// The heading in `--help` of the flags for the connection. It follows the command's own flags.
 const CONNECTION: &str = "Connection and TLS";
@@ -98,11 +98,11 @@ impl TlsFileArgs {
     }
 
     /// The certificates of a server.
-    pub fn server(&self) -> Result<Tls, CliError> {
+    pub fn server(&self, options: ServerOptions) -> Result<Tls, CliError> {
         let ca = self.tls_ca_file.as_ref().ok_or_else(|| missing("--tls-ca-file"))?;
         let cert = self.tls_cert_file.as_ref().ok_or_else(|| missing("--tls-cert-file"))?;
         let key = self.tls_key_file.as_ref().ok_or_else(|| missing("--tls-key-file"))?;
-        let tls = Tls::of_server(ca, cert, key).map_err(CliError::usage)?;
+        let tls = Tls::of_server_with(ca, cert, key, options).map_err(CliError::usage)?;
         Ok(tls.reload_interval(self.tls_reload_interval))
     }
 }

@@ -41,6 +41,7 @@ fn cluster() -> MetadataImage {
                 log_dirs: vec![format!("disk-{id}")],
                 clean_shutdown_epoch: None,
                 damaged: false,
+                requires_access: false,
             }),
         );
         let registered = broker(&image, id);

@@ -120,6 +120,14 @@ impl ProducerId {
     /// The batch does not come from an idempotent producer.
     pub const NONE: ProducerId = ProducerId(-1);
 
+    /// The ids that belong to an owner. They are below 2^53, so that readers of JSON do not round them.
+    pub const OWNED: std::ops::Range<i64> = 1 << 52..1 << 53;
+
+    /// Whether only one principal, or only the producer of one transactional id, may write with this id.
+    pub fn has_owner(self) -> bool {
+        ProducerId::OWNED.contains(&self.0)
+    }
+
     /// Whether this is the id of an idempotent producer.
     pub const fn is_some(self) -> bool {
         self.0 >= 0

@@ -55,7 +55,9 @@ fn verifier(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerif
     let rsa = |parameters| -> Result<Key> {
         match key.kind() {
             DecodingKeyKind::RsaModulusExponent { n, e } => {
-                Ok(Key::Rsa { parameters, n: n.clone(), e: e.clone() })
+                // Some providers add a zero byte for the sign, which ring refuses.
+                let unsigned = |number: &[u8]| number.iter().copied().skip_while(|byte| *byte == 0).collect();
+                Ok(Key::Rsa { parameters, n: unsigned(n), e: unsigned(e) })
             }
             DecodingKeyKind::SecretOrDer(_) => Err(ErrorKind::InvalidKeyFormat.into()),
         }

@@ -1,31 +1,29 @@
 //! [`Provider`]: fetches the keys of a provider, and remembers the tokens that it has verified.
 
-use crate::fetch;
-use crate::jwt::{Identity, Keys, TokenError};
+use crate::source::Source;
+use crate::{Expected, Identity, Keys, TokenError};
 use arc_swap::ArcSwap;
 use ring::digest::{SHA256, digest};
-use serde::Deserialize;
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
+use tokio::time::Instant;
 
 /// How long keys are used before they are fetched again.
 const KEYS_AGE: Duration = Duration::from_secs(3_600);
 /// The default pause between two attempts to fetch keys, whatever the callers send.
 const FETCH_PAUSE: Duration = Duration::from_secs(30);
-/// Time limit of one attempt.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many verified tokens are remembered.
 const MAX_REMEMBERED: usize = 10_000;
 
 /// The settings of a provider.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProviderConfig {
-    /// The issuer in the tokens, which is also the address of its description: `https://...`.
+    /// Tells its callers from those of [other providers](crate::Providers). May be empty.
+    pub name: String,
+    /// The issuer in the tokens. By default, its description is below this address.
     pub issuer: String,
     /// The audience that the tokens must name.
     pub audience: String,
@@ -34,6 +32,14 @@ pub struct ProviderConfig {
     pub ca_file: Option<PathBuf>,
     /// A file with a token for the provider itself. Kubernetes' API server needs one.
     pub token_file: Option<PathBuf>,
+    /// The address of the provider's description, if it is not below the issuer.
+    pub discovery_url: Option<String>,
+    /// A file with the provider's keys (RFC 7517). With it, the provider is never called.
+    pub keys_file: Option<PathBuf>,
+    /// The claim that names the caller. Default: `sub`.
+    pub principal_claim: Option<String>,
+    /// The claim that lists the caller's groups. Default: none.
+    pub groups_claim: Option<String>,
 }
 
 /// The provider cannot be used.
@@ -44,7 +50,9 @@ pub struct ProviderError(pub String);
 /// Verifies the tokens of one provider.
 pub struct Provider {
     config: ProviderConfig,
-    connector: TlsConnector,
+    source: Arc<Source>,
+    /// Why the last attempt to fetch the keys has failed.
+    problem: StdMutex<Option<String>>,
     keys: ArcSwap<Keys>,
     /// When the keys were fetched last, and when that was last tried. Held while they are fetched.
     fetched: Mutex<Fetched>,
@@ -59,23 +67,13 @@ struct Fetched {
     tried_at: Option<Instant>,
 }
 
-/// The part of the provider's description that is used.
-#[derive(Deserialize)]
-struct Description {
-    issuer: String,
-    jwks_uri: String,
-}
-
 impl Provider {
     /// Reads the files of the settings. The keys are fetched when the first token arrives.
     pub fn new(config: ProviderConfig) -> Result<Provider, ProviderError> {
-        if !config.issuer.starts_with("https://") {
-            return Err(ProviderError(format!("the issuer {} must begin with https://", config.issuer)));
-        }
-        let connector = fetch::connector(config.ca_file.as_deref())?;
         Ok(Provider {
+            source: Arc::new(Source::of(&config)?),
             config,
-            connector,
+            problem: StdMutex::default(),
             keys: ArcSwap::default(),
             fetched: Mutex::default(),
             pause: FETCH_PAUSE,
@@ -89,6 +87,20 @@ impl Provider {
         Provider { pause, ..self }
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.config.name
+    }
+
+    /// Whether the provider's tokens can name this issuer.
+    pub(crate) fn has_issuer(&self, issuer: &str) -> bool {
+        self.config.issuer == issuer || self.keys.load().other_issuer.as_deref() == Some(issuer)
+    }
+
+    /// Why the last attempt to fetch the keys has failed, if it has.
+    pub fn problem(&self) -> Option<String> {
+        self.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Verifies a token. Fetches the provider's keys if they are old, or if the token names an unknown key.
     /// If the provider does not answer, the known keys stay in use.
     pub async fn verify(&self, token: &str) -> Result<Identity, TokenError> {
@@ -98,13 +110,16 @@ impl Provider {
         if let Some(identity) = self.recall(&hash) {
             return Ok(identity);
         }
-        let ProviderConfig { issuer, audience, .. } = &self.config;
+        let ProviderConfig { issuer, audience, principal_claim, groups_claim, .. } = &self.config;
+        let (principal_claim, groups_claim) =
+            (principal_claim.as_deref().unwrap_or("sub"), groups_claim.as_deref());
+        let expected = Expected { issuer, audience, principal_claim, groups_claim };
         let mut keys = self.keys.load_full();
-        let verified = match keys.verify(token, issuer, audience) {
+        let verified = match keys.verify_for(token, &expected) {
             Err(TokenError::UnknownKey) => {
                 self.fetch_keys(&keys).await;
                 keys = self.keys.load_full();
-                match keys.verify(token, issuer, audience) {
+                match keys.verify_for(token, &expected) {
                     // Nobody knows whether the token is valid.
                     Err(TokenError::UnknownKey) if !self.has_keys().await => Err(TokenError::NoKeys),
                     verified => verified,
@@ -161,43 +176,20 @@ impl Provider {
             return;
         }
         fetched.tried_at = Some(Instant::now());
-        let keys = match timeout(FETCH_TIMEOUT, self.fetch()).await {
-            Ok(Ok(keys)) => keys,
-            Ok(Err(error)) => return tracing::warn!(%error, "the keys for tokens cannot be fetched"),
-            Err(_) => {
-                return tracing::warn!(issuer = self.config.issuer, "the issuer of tokens does not answer");
-            }
+        let source = Arc::clone(&self.source);
+        let keys = tokio::task::spawn_blocking(move || source.fetch()).await;
+        let keys = keys.unwrap_or_else(|error| Err(ProviderError(error.to_string())));
+        *self.problem.lock().unwrap_or_else(PoisonError::into_inner) =
+            keys.as_ref().err().map(ToString::to_string);
+        let keys = match keys {
+            Ok(keys) => keys,
+            Err(error) => return tracing::warn!(%error, "the keys for tokens cannot be fetched"),
         };
         fetched.succeeded_at = Some(Instant::now());
         self.keys.store(Arc::new(keys));
         // A key may be gone because it was stolen. This comes second, so that no token of the old keys is
         // added later.
         self.remembered().clear();
-    }
-
-    async fn fetch(&self) -> Result<Keys, ProviderError> {
-        let ProviderConfig { issuer, token_file, .. } = &self.config;
-        let token = match token_file {
-            Some(path) => {
-                let read = tokio::task::spawn_blocking({
-                    let path = path.clone();
-                    move || std::fs::read_to_string(path)
-                });
-                let read = read.await.map_err(|error| ProviderError(error.to_string()))?;
-                Some(read.map_err(|error| ProviderError(format!("{}: {error}", path.display())))?)
-            }
-            None => None,
-        };
-        let token = token.as_deref().map(str::trim);
-        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let description = fetch::get(&self.connector, &url, token).await?;
-        let description: Description =
-            serde_json::from_slice(&description).map_err(|error| ProviderError(format!("{url}: {error}")))?;
-        if description.issuer != *issuer {
-            return Err(ProviderError(format!("{url} describes {}, not {issuer}", description.issuer)));
-        }
-        let keys = fetch::get(&self.connector, &description.jwks_uri, token).await?;
-        Keys::parse(&keys).map_err(|error| ProviderError(format!("{}: {error}", description.jwks_uri)))
     }
 }
 

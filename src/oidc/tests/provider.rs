@@ -11,19 +11,22 @@ use serde_json::{Value, json};
 use server::{Key, Server, message, now};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_oidc::{Keys, Provider, ProviderConfig, TokenError};
+use thalweg_oidc::{Keys, Provider, ProviderConfig, Providers, TokenError};
 
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Server {
-    fn provider(&self) -> Provider {
-        let config = ProviderConfig {
+    fn config(&self) -> ProviderConfig {
+        ProviderConfig {
             issuer: self.issuer(),
             audience: "thalweg".to_owned(),
             ca_file: Some(self.ca.path().to_owned()),
-            token_file: None,
-        };
-        Provider::new(config).unwrap().with_pause(PAUSE)
+            ..ProviderConfig::default()
+        }
+    }
+
+    fn provider(&self) -> Provider {
+        Provider::new(self.config()).unwrap().with_pause(PAUSE)
     }
 }
 
@@ -181,7 +184,7 @@ async fn an_issuer_must_describe_itself_over_tls() {
         issuer,
         audience: "thalweg".to_owned(),
         ca_file: Some(server.ca.path().to_owned()),
-        token_file: None,
+        ..ProviderConfig::default()
     };
     assert!(Provider::new(config("http://localhost".to_owned())).is_err());
     // The description names the issuer without the last slash.
@@ -206,4 +209,118 @@ fn a_token_with_an_rsa_signature_is_verified() {
     signature[100] ^= 1;
     let changed = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature));
     assert!(matches!(keys.verify(&changed, "https://issuer", "thalweg"), Err(TokenError::Invalid(_))));
+}
+
+#[test]
+fn a_modulus_may_begin_with_a_zero_byte() {
+    let (token, keys) = include_str!("rs256.txt").split_once('\n').unwrap();
+    let mut keys: Value = serde_json::from_str(keys).unwrap();
+    let modulus = URL_SAFE_NO_PAD.decode(keys["keys"][0]["n"].as_str().unwrap()).unwrap();
+    keys["keys"][0]["n"] = URL_SAFE_NO_PAD.encode([&[0], &modulus[..]].concat()).into();
+    keys["keys"].as_array_mut().unwrap().push(json!({"kty": "EC", "crv": "new"}));
+    Keys::parse(keys.to_string().as_bytes()).unwrap().verify(token, "https://issuer", "thalweg").unwrap();
+}
+
+#[tokio::test]
+async fn the_tokens_of_large_providers_work_or_their_error_names_the_cause() {
+    let (server, key) = (Server::start().await, Key::new("1"));
+    *server.keys.lock().unwrap() = vec![Key::new("0").public(), key.public()];
+    let verify = async |claims: [&str; 2], header: Value, changes: Value| {
+        let [principal_claim, groups_claim] = claims.map(|claim| Some(claim.to_owned()));
+        let provider = Provider::new(ProviderConfig { principal_claim, groups_claim, ..server.config() });
+        let mut claims = json!({"iss": server.issuer(), "exp": now() + 600});
+        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        let verified =
+            Providers::new(vec![provider.unwrap()]).unwrap().verify(&key.sign(header, claims)).await;
+        verified.map_or_else(|error| error.to_string(), |one| format!("{} in {:?}", one.subject, one.groups))
+    };
+    let (usual, adfs) = (json!({"alg": "ES256", "kid": "1"}), "http://adfs.example.com/adfs/services/trust");
+    let cases = [
+        // Amazon Cognito
+        (
+            ["sub", "cognito:groups"],
+            json!({"client_id": "thalweg", "sub": "a", "cognito:groups": ["x"]}),
+            r#"a in ["x"]"#,
+        ),
+        (
+            ["sub", "groups"],
+            json!({"client_id": "thalweg", "aud": "other", "sub": "a"}),
+            r#"for another audience than "thalweg""#,
+        ),
+        // AD FS
+        (
+            ["upn", "group"],
+            json!({"iss": adfs, "aud": "thalweg", "upn": "A B", "group": "Domain Users"}),
+            r#"A B in ["Domain Users"]"#,
+        ),
+        (["sub", "group"], json!({"iss": adfs, "aud": "thalweg", "upn": "a"}), "--oidc-principal-claim"),
+        // Keycloak
+        (
+            ["sub", "realm_access.roles"],
+            json!({"aud": "thalweg", "sub": "a", "realm_access": {"roles": ["x"]}}),
+            r#"a in ["x"]"#,
+        ),
+        // Entra ID
+        (
+            ["sub", "groups"],
+            json!({"aud": "thalweg", "sub": "a", "_claim_names": {"groups": "src1"}}),
+            "too many",
+        ),
+        (
+            ["email", "groups"],
+            json!({"aud": "thalweg", "email": "a@b", "email_verified": false}),
+            "not verified",
+        ),
+        (
+            ["sub", "groups"],
+            json!({"iss": "https://other", "aud": "thalweg", "sub": "a"}),
+            r#"its issuer "https://other""#,
+        ),
+    ];
+    for (claims, token, expected) in cases {
+        let said = verify(claims, usual.clone(), token).await;
+        assert!(said.contains(expected), "{said}");
+    }
+    let plain = async |header| verify(["sub", "groups"], header, json!({"aud": "thalweg", "sub": "a"})).await;
+    assert_eq!(plain(json!({"alg": "ES256", "x5t": "1"})).await, "a in []");
+    assert!(
+        plain(json!({"alg": "ES512", "kid": "1"})).await.contains(r#"algorithm "ES512" is not accepted"#)
+    );
+}
+
+#[tokio::test]
+async fn no_provider_speaks_for_the_callers_of_another() {
+    let (pods, people) = (Server::start().await, Server::start().await);
+    let (of_pods, of_people) = (Key::new("1"), Key::new("1"));
+    *pods.keys.lock().unwrap() = vec![of_pods.public()];
+    *people.keys.lock().unwrap() = vec![of_people.public()];
+    let named = Provider::new(ProviderConfig { name: "people".to_owned(), ..people.config() }).unwrap();
+    let providers = Providers::new(vec![pods.provider(), named]).unwrap();
+    let subject = async |key: &Key, server: &Server, subject: &str| {
+        let mut claims = server.claims();
+        claims["sub"] = subject.into();
+        providers.verify(&key.token(claims)).await.ok().map(|identity| identity.subject)
+    };
+    assert_eq!(subject(&of_pods, &pods, "a").await.as_deref(), Some("a"));
+    assert_eq!(subject(&of_people, &people, "a").await.as_deref(), Some("people:a"));
+    assert_eq!(subject(&of_pods, &pods, "people:a").await, None);
+    assert_eq!(subject(&of_people, &pods, "a").await, None);
+    assert!(Providers::new(vec![pods.provider(), people.provider()]).is_err());
+}
+
+#[tokio::test]
+async fn keys_come_from_another_address_or_from_a_file() {
+    let (server, key) = (Server::start().await, Key::new("1"));
+    *server.keys.lock().unwrap() = vec![key.public()];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), format!("\u{feff}{}", json!({"keys": [key.public()]}))).unwrap();
+    let config = ProviderConfig { issuer: "urn:other".to_owned(), ..server.config() };
+    let mut claims = server.claims();
+    claims["iss"] = "urn:other".into();
+    for config in [
+        ProviderConfig { discovery_url: Some(format!("{}/moved", server.issuer())), ..config.clone() },
+        ProviderConfig { keys_file: Some(file.path().to_owned()), ..config },
+    ] {
+        Provider::new(config).unwrap().verify(&key.token(claims.clone())).await.unwrap();
+    }
 }

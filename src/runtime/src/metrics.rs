@@ -30,7 +30,7 @@ static ACCEPTED: Family =
     Family::counter("thalweg_rpc_server_connections_total", "Connections that were accepted.", &["port"]);
 static REFUSED: Family = Family::counter(
     "thalweg_rpc_server_limit_refusals_total",
-    "Connections and calls that were refused because of a limit: the open connections or the unfinished handshakes of one address, or the size of headers.",
+    "Connections and calls that were refused because of a limit: the open connections or the unfinished handshakes of one address, the size of headers, or a port that is only for servers.",
     &["port", "limit"],
 );
 

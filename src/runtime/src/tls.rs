@@ -4,9 +4,10 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+pub use thalweg_tls::Expiry;
 use thalweg_tls::Tls;
 use tokio::io::AsyncReadExt;
 
@@ -29,7 +30,7 @@ static PLAINTEXT: Family = Family::counter(
 );
 static NOT_AFTER: Family = Family::gauge(
     "thalweg_tls_certificate_expiry_timestamp_seconds",
-    "When the certificate in use expires, in seconds since 1970.",
+    "When the first of the certificates in use and their CAs expires, in seconds since 1970.",
     &[],
 );
 
@@ -77,13 +78,26 @@ pub struct PeerName {
     pub not_after: Option<Duration>,
 }
 
+/// Why the certificate that a client has shown proves nothing. Each request of its connection has it as an extension.
+#[derive(Clone, Debug)]
+pub struct RefusedCertificate(pub Arc<str>);
+
 /// An accepted connection after the TLS handshake.
 pub(crate) struct Opened {
     pub(crate) io: BoxedIo,
     /// Why the peer may not use this port. Its calls are answered with this text.
-    pub(crate) refusal: Option<&'static str>,
+    pub(crate) refusal: Option<Arc<str>>,
+    /// Whether the peer was refused on a port for servers.
+    pub(crate) is_no_server: bool,
     /// Who the peer is, if its certificate tells.
-    pub(crate) peer: Option<PeerName>,
+    pub(crate) peer: Option<Result<PeerName, RefusedCertificate>>,
+}
+
+impl Opened {
+    /// A connection that may be used, of an unknown peer.
+    pub(crate) fn new(io: BoxedIo) -> Opened {
+        Opened { io, refusal: None, is_no_server: false, peer: None }
+    }
 }
 
 impl ServerTls {
@@ -131,8 +145,7 @@ impl ServerTls {
 }
 
 impl PortTls {
-    /// Whether clients may show a certificate to tell who they are. A certificate of an unknown CA then ends
-    /// the connection.
+    /// Whether clients may show a certificate to tell who they are.
     #[must_use]
     pub fn asking_clients(self, asks_clients: bool) -> PortTls {
         PortTls { asks_clients, ..self }
@@ -149,25 +162,28 @@ impl PortTls {
             if len > 0 && self.kind != PortKind::Metrics {
                 self.server.plaintext.fetch_add(1, Ordering::Relaxed);
             }
-            let refusal = self.server.is_required.then_some(NO_TLS);
-            return Ok(Opened { io: Box::new(io), refusal, peer: None });
+            let refusal = self.server.is_required.then(|| NO_TLS.into());
+            return Ok(Opened { refusal, ..Opened::new(Box::new(io)) });
         }
         let only_servers = self.kind == PortKind::Internal && self.server.is_required;
         let accepted = match self.kind {
             PortKind::Metrics => self.server.tls.accept_http(io).await,
-            PortKind::Public | PortKind::Internal => {
-                self.server.tls.accept(io, only_servers || self.asks_clients).await
-            }
+            PortKind::Public => self.server.tls.accept_client(io, self.asks_clients).await,
+            PortKind::Internal => self.server.tls.accept(io, only_servers).await,
         };
         match accepted {
+            Ok(accepted) if only_servers && !accepted.is_server => {
+                let why = accepted.refusal.map(|why| format!(": {why}")).unwrap_or_default();
+                let refusal = Some(format!("{NOT_A_SERVER}{why}").into());
+                Ok(Opened { refusal, is_no_server: true, ..Opened::new(Box::new(accepted.stream)) })
+            }
             Ok(accepted) => {
-                let is_refused = only_servers && !accepted.is_server;
                 // Connections between servers outlive their certificates, so that replication is not
                 // interrupted.
                 let not_after = accepted.not_after.filter(|_| self.kind == PortKind::Public);
-                let peer = accepted.principal.map(|name| PeerName { principal: name.into(), not_after });
-                let refusal = is_refused.then_some(NOT_A_SERVER);
-                Ok(Opened { io: Box::new(accepted.stream), refusal, peer })
+                let known = accepted.principal.map(|name| Ok(PeerName { principal: name.into(), not_after }));
+                let peer = known.or(accepted.refusal.map(|why| Err(RefusedCertificate(why.into()))));
+                Ok(Opened { peer, ..Opened::new(Box::new(accepted.stream)) })
             }
             Err((error, io)) => {
                 // If the connection closed at once, the peer could lose the alert that tells the reason.
@@ -192,5 +208,28 @@ impl Source for CertificateSource {
         if let Some(not_after) = self.0.not_after().and_then(since_1970) {
             samples.count(&NOT_AFTER, &[], not_after.as_secs());
         }
+    }
+}
+
+/// Logs a warning while a certificate ends within 14 days: at once, when that changes, and every hour. Never returns.
+pub async fn warn_before_expiry(tls: Tls) {
+    const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+    const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
+    let (mut told, mut told_at) = (Vec::new(), Instant::now());
+    loop {
+        let now = SystemTime::now();
+        let ending: Vec<_> =
+            tls.expiries().into_iter().filter_map(|one| Some((one.warning(now)?, one.at))).collect();
+        let state: Vec<_> = ending.iter().map(|(_, at)| (*at, *at < now)).collect();
+        if state != told || told_at.elapsed() >= REPEAT_INTERVAL {
+            ending.iter().for_each(|(warning, _)| {
+                tracing::warn!("{warning}; replace its files, which needs no restart")
+            });
+            (told, told_at) = (state, Instant::now());
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let files = tls.clone();
+        // A panic in the check is printed, and the old certificates stay in use.
+        let _ = tokio::task::spawn_blocking(move || files.check_files()).await;
     }
 }

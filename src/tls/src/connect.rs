@@ -2,16 +2,20 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{CertificateError, Error};
+use tokio_rustls::rustls::{CertificateError, ClientConfig, Error};
 use tokio_util::either::Either;
 
-use crate::Tls;
+use crate::certificate::Certificate;
 use crate::read_ahead::ReadAhead;
+use crate::trust::{IS_A_CA, UNSUPPORTED_SIGNATURE};
+use crate::{Expiry, Tls};
 
 impl Tls {
     /// Opens an encrypted connection to `address` (`host:port`), and checks that the server's certificate is
@@ -27,11 +31,7 @@ impl Tls {
         T: AsyncRead + AsyncWrite + Unpin,
         F: Future<Output = io::Result<T>>,
     {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(|_| {
-            io::Error::new(io::ErrorKind::InvalidInput, format!("{address} has no valid host name"))
-        })?;
+        let name = host_of(address)?;
         let connector = TlsConnector::from(self.current().await.client.clone());
         let error = match connector.connect(name, ReadAhead::new(dial().await?)).await {
             Ok(mut stream) => {
@@ -49,13 +49,44 @@ impl Tls {
         dial().await.map(Either::Right)
     }
 
+    /// Connects to another server to see when its certificate ends. `what` names that certificate in the result.
+    pub async fn expiry_of<T, F>(
+        &self,
+        address: &str,
+        what: &str,
+        dial: impl Fn() -> F,
+    ) -> io::Result<Option<Expiry>>
+    where
+        T: AsyncRead + AsyncWrite + Unpin,
+        F: Future<Output = io::Result<T>>,
+    {
+        // A resumed session would tell the certificate of an earlier connection.
+        let mut config = ClientConfig::clone(&self.current().await.client);
+        config.resumption = Resumption::disabled();
+        let stream = TlsConnector::from(Arc::new(config)).connect(host_of(address)?, dial().await?).await?;
+        let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        Ok(Expiry::first(&shown.iter().filter_map(|der| Certificate::parse(der)).collect::<Vec<_>>(), what))
+    }
+
     fn explain(&self, address: &str, error: &io::Error) -> String {
         match cause(error) {
             // The signature is wrong if another CA has the same name.
             Some(Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             )) => {
-                format!("the certificate of {address} is not signed by {}", self.trusted())
+                format!(
+                    "the certificate of {address} is not signed by {}, or the server leaves out an intermediate CA",
+                    self.trusted()
+                )
+            }
+            Some(Error::InvalidCertificate(
+                CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+                | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+            )) => format!("the certificate of {address} {UNSUPPORTED_SIGNATURE}"),
+            Some(Error::InvalidCertificate(CertificateError::Other(other)))
+                if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
+            {
+                format!("the certificate of {address} {IS_A_CA}")
             }
             Some(Error::InvalidCertificate(error)) => {
                 format!("the certificate of {address} is not accepted: {error}")
@@ -65,6 +96,12 @@ impl Tls {
             Some(error) => format!("TLS with {address} failed: {error}"),
         }
     }
+}
+
+fn host_of(address: &str) -> io::Result<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{address} has no valid host name")))
 }
 
 /// The error of rustls, unless the connection itself failed.

@@ -3,17 +3,26 @@
 #![forbid(unsafe_code)]
 
 mod accept;
+mod certificate;
 mod connect;
 mod error;
+mod expiry;
+mod files;
 mod load;
 mod name;
+#[cfg(test)]
+mod openssl_tests;
 mod read_ahead;
 mod reload;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 pub use accept::Accepted;
 pub use error::TlsError;
+pub use expiry::Expiry;
+pub use files::decode_text;
+pub use load::{ServerOptions, trusted_cas};
 pub use name::principal;
 pub use read_ahead::ReadAhead;
 pub use reload::Tls;

@@ -1,37 +1,40 @@
-//! Reads the TLS files, checks that they fit together, and builds the settings of rustls from them.
+//! Checks that the TLS files fit together, and builds the settings of rustls from them.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::SystemTime;
 
-use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{
-    CertificateError, CipherSuite, ClientConfig, Error, ExtendedKeyPurpose, RootCertStore, ServerConfig,
-};
+use tokio_rustls::rustls::{CipherSuite, ClientConfig, Error, ServerConfig};
 
-use webpki::{EndEntityCert, KeyUsage};
-
-use crate::TlsError;
+use crate::certificate::Certificate;
+use crate::files::{read_bytes, read_certificates, read_identity};
+use crate::name::{Names, ServerNames, is_for_host};
+use crate::trust::{Cause, ProofOfKey, Refusal, Side, Trust};
+use crate::{Expiry, TlsError};
 
 /// The protocol that gRPC needs: HTTP/2.
 const ALPN: &[u8] = b"h2";
-/// The extended key usage `serverAuth`, as an object identifier in DER (RFC 5280, 4.2.1.12).
-const SERVER_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 1];
-/// The extended key usage `clientAuth`.
-const CLIENT_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 2];
 /// The protocol of clients without HTTP/2.
 const ALPN_HTTP1: &[u8] = b"http/1.1";
-/// The start of the year 10000, when every certificate has expired.
-const FAR_FUTURE: Duration = Duration::from_secs(253_402_300_800);
 
-/// The paths of the files, all in PEM format.
+/// The optional settings of a server.
+#[derive(Debug, Clone, Default)]
+pub struct ServerOptions {
+    /// The names that make a certificate a server's: host names, `*.DOMAIN`, IP addresses, SPIFFE ids, or `*` for all.
+    /// If empty, a server's certificate must share a name with the own one.
+    pub server_names: Vec<String>,
+    /// Further CAs that sign the certificates of clients, but never those of servers.
+    pub client_ca_file: Option<PathBuf>,
+    /// The files with a certificate and its key for the clients' port. Any CA may have signed it.
+    pub public_identity: Option<(PathBuf, PathBuf)>,
+}
+
+/// The paths of the files.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
     /// Certificates of the CAs that others' certificates must be signed by. `None` means the CAs that this
@@ -39,43 +42,105 @@ pub(crate) struct Files {
     pub(crate) ca: Option<PathBuf>,
     /// The own certificate with its intermediate certificates, and its key.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
-    /// Whether this process accepts connections.
-    pub(crate) is_server: bool,
+    /// Set if this process accepts connections.
+    pub(crate) server: Option<ServerOptions>,
 }
 
 /// The settings of rustls, built from one reading of the files.
 pub(crate) struct Loaded {
     pub(crate) client: Arc<ClientConfig>,
-    pub(crate) server: Option<ServerConfigs>,
-    roots: Arc<RootCertStore>,
-    /// The end of the own certificate's validity.
-    pub(crate) not_after: Option<Duration>,
+    pub(crate) server: Option<Server>,
+    /// The first end of each own certificate and its CAs.
+    pub(crate) expiries: Vec<Expiry>,
 }
 
-/// The settings of rustls for accepted connections.
-pub(crate) struct ServerConfigs {
+/// The settings for accepted connections.
+pub(crate) struct Server {
+    /// For the ports between servers.
+    pub(crate) internal: PortConfigs,
+    /// For the port for clients.
+    pub(crate) public: PortConfigs,
+    /// Asks for no certificate, and the peer may also choose HTTP/1.1.
+    pub(crate) http: Arc<ServerConfig>,
+    pub(crate) own: Arc<CertifiedKey>,
+    pub(crate) for_clients: Arc<ForClients>,
+    /// The CAs of servers.
+    servers: Trust,
+    /// The CAs of servers and those of clients.
+    pub(crate) clients: Trust,
+    /// The keys of the CAs that are only for clients. One may be signed by a CA of servers.
+    keys_for_clients: Vec<Vec<u8>>,
+    names: ServerNames,
+}
+
+/// The settings of rustls for one kind of port.
+pub(crate) struct PortConfigs {
     /// Asks the peer for no certificate.
     pub(crate) silent: Arc<ServerConfig>,
-    /// Lets the peer show a certificate, which the CA must have signed.
+    /// Lets the peer show a certificate. Its chain is not checked in the handshake.
     pub(crate) asking: Arc<ServerConfig>,
-    /// Like `silent`, but the peer may also choose HTTP/1.1.
-    pub(crate) http: Arc<ServerConfig>,
 }
 
-impl Loaded {
-    /// Whether this is the certificate of a server.
-    pub(crate) fn is_server(&self, chain: &[CertificateDer<'_>]) -> bool {
-        is_for_servers(chain, &self.roots, UnixTime::now())
+/// Chooses the certificate of the clients' port.
+#[derive(Debug)]
+pub(crate) struct ForClients {
+    own: Arc<CertifiedKey>,
+    public: Option<Arc<CertifiedKey>>,
+}
+
+impl ForClients {
+    /// The public certificate if it has the host name that a client asks for. A client that uses an IP address
+    /// asks for none.
+    pub(crate) fn choose(&self, host: Option<&str>) -> &Arc<CertifiedKey> {
+        let fits = |public: &&Arc<CertifiedKey>| match host {
+            Some(host) => is_for_host(&public.cert[0], host),
+            None => Names::of(&public.cert[0]).has_address(),
+        };
+        self.public.as_ref().filter(fits).unwrap_or(&self.own)
+    }
+}
+
+impl ResolvesServerCert for ForClients {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(Arc::clone(self.choose(hello.server_name())))
+    }
+}
+
+impl Server {
+    /// Checks that a chain is a server's. Returns the certificates from there to the CA.
+    ///
+    /// Many CAs leave the usages out of the certificates of clients, so it must list both. Others give both to
+    /// everyone, so it must also have the name of a server.
+    pub(crate) fn check_server(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<Certificate>, Refusal> {
+        self.servers.verify(chain, Side::Server, UnixTime::now())?;
+        let path = self.servers.verify(chain, Side::Client, UnixTime::now())?;
+        if path.iter().any(|one| self.keys_for_clients.contains(&one.key)) {
+            return Err("is signed by a CA of --tls-client-ca-file".into());
+        }
+        if !path[0].has_both_usages {
+            return Err("has no extended key usages: servers need serverAuth and clientAuth".into());
+        }
+        let names = Names::of(&chain[0]);
+        if names.hosts_and_addresses().next().is_none() {
+            return Err(
+                "has no host name and no IP address in its subjectAltName; the common name does not count"
+                    .into(),
+            );
+        }
+        self.names.check(&names)?;
+        Ok(path)
     }
 }
 
 impl Files {
     /// A hash of the files' contents. It changes when a file becomes unreadable, too.
     pub(crate) fn hash(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        let (cert, key) = self.identity.as_ref().map_or((None, None), |(cert, key)| (Some(cert), Some(key)));
-        for path in [self.ca.as_ref(), cert, key].into_iter().flatten() {
-            std::fs::read(path).map_err(|error| error.kind()).hash(&mut hasher);
+        let (server, mut hasher) = (self.server.as_ref(), DefaultHasher::new());
+        let identities =
+            self.identity.iter().chain(server.and_then(|server| server.public_identity.as_ref()));
+        let cas = self.ca.iter().chain(server.and_then(|server| server.client_ca_file.as_ref()));
+        for path in cas.chain(identities.flat_map(|(cert, key)| [cert, key])) {
+            read_bytes(path).map_err(|error| error.kind()).hash(&mut hasher);
         }
         hasher.finish()
     }
@@ -83,50 +148,41 @@ impl Files {
     /// Reads and checks the files.
     pub(crate) fn load(&self) -> Result<Loaded, TlsError> {
         let provider = Arc::new(provider());
-        let roots = Arc::new(match &self.ca {
-            Some(ca) => read_roots(ca)?,
-            None => machine_roots()?,
-        });
+        let cas = trusted_cas(self.ca.as_deref())?;
+        let trust = Trust::new(cas.clone(), self.trusted());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(internal)?
-            .with_root_certificates(Arc::clone(&roots));
+            .with_root_certificates(Arc::clone(&trust.roots));
         let Some((cert, key)) = &self.identity else {
             let client = Arc::new(with_alpn(client.with_no_client_auth()));
-            return Ok(Loaded { client, server: None, roots, not_after: None });
+            return Ok(Loaded { client, server: None, expiries: Vec::new() });
+        };
+        let own = Arc::new(read_identity(cert, key, &provider)?);
+        let resolver = Arc::new(SingleCertAndKey::from(Arc::clone(&own)));
+        let client = Arc::new(with_alpn(client.with_client_cert_resolver(resolver)));
+        let Some(options) = &self.server else {
+            // The servers may know another CA, which signed the client's certificate.
+            return Ok(Loaded {
+                client,
+                server: None,
+                expiries: vec![check_dates(cert, &own, &trust, Side::Client)?],
+            });
         };
 
-        let identity = Arc::new(read_identity(cert, key, &provider)?);
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-            .allow_unauthenticated()
-            .build()
-            .map_err(|error| {
-                let trusted = self.trusted();
-                TlsError(format!("cannot check whether clients are signed by {trusted}: {error}"))
-            })?;
-        let not_after = self.check_own(cert, &identity.cert, &roots, &*verifier)?;
-        let resolver = Arc::new(SingleCertAndKey::from(identity));
-        let client = Arc::new(with_alpn(client.with_client_cert_resolver(resolver.clone())));
-        let server = || {
-            ServerConfig::builder_with_provider(Arc::clone(&provider))
-                .with_safe_default_protocol_versions()
-                .map_err(internal)
-        };
-        let with_alpn = |mut config: ServerConfig, protocols: &[&[u8]]| {
-            config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-            // Many clients prefer the slower ciphers.
-            config.ignore_client_order = true;
-            Arc::new(config)
-        };
-        let silent =
-            || Ok::<_, TlsError>(server()?.with_no_client_auth().with_cert_resolver(resolver.clone()));
-        let asking = server()?.with_client_cert_verifier(verifier).with_cert_resolver(resolver.clone());
-        let server = ServerConfigs {
-            silent: with_alpn(silent()?, &[ALPN]),
-            asking: with_alpn(asking, &[ALPN]),
-            http: with_alpn(silent()?, &[ALPN, ALPN_HTTP1]),
-        };
-        Ok(Loaded { client, server: self.is_server.then_some(server), roots, not_after })
+        let server = server(options, own, trust, cas, &provider)?;
+        let path = server.check_server(&server.own.cert).map_err(|Refusal { cause, text }| {
+            let is_for_browsers = cause == Cause::Usage(Side::Client);
+            let hint = "; servers also connect to each other, so set the certificate of a public CA with --tls-public-cert-file";
+            TlsError(format!("{} {text}{}", named(cert), if is_for_browsers { hint } else { "" }))
+        })?;
+        let mut expiries = Vec::from_iter(Expiry::first(&path, &named(cert)));
+        if let Some(((cert, _), public)) =
+            options.public_identity.as_ref().zip(server.for_clients.public.as_ref())
+        {
+            expiries.push(check_public(cert, public)?);
+        }
+        Ok(Loaded { client, server: Some(server), expiries })
     }
 
     /// Whose signature the certificates of others need.
@@ -136,87 +192,106 @@ impl Files {
             None => "a CA that this machine trusts".to_owned(),
         }
     }
-
-    /// Checks that the own certificate is valid now. A server's certificate must also be signed by the CA,
-    /// and be usable for both sides of a connection, because servers connect to each other. Returns the end
-    /// of its validity.
-    fn check_own(
-        &self,
-        path: &Path,
-        chain: &[CertificateDer<'_>],
-        roots: &RootCertStore,
-        verifier: &dyn ClientCertVerifier,
-    ) -> Result<Option<Duration>, TlsError> {
-        let wrong = |why: String| TlsError(format!("the certificate in {} {why}", path.display()));
-        let now = UnixTime::now();
-        let checked = verify_server(chain, roots, now)
-            .and_then(|()| verifier.verify_client_cert(&chain[0], &chain[1..], now).map(drop));
-        match checked {
-            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { time, not_after })) => {
-                let since = time.as_secs().saturating_sub(not_after.as_secs());
-                return Err(wrong(format!("expired {} ago", rough(since))));
-            }
-            Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { time, not_before })) => {
-                let until = not_before.as_secs().saturating_sub(time.as_secs());
-                return Err(wrong(format!("becomes valid in {}: check this machine's clock", rough(until))));
-            }
-            // The signature is wrong if another CA has the same name.
-            Err(Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            )) if self.is_server => {
-                return Err(wrong(format!("is not signed by {}", self.trusted())));
-            }
-            Err(Error::InvalidCertificate(CertificateError::InvalidPurposeContext { required, .. }))
-                if self.is_server =>
-            {
-                let side = if required == ExtendedKeyPurpose::ClientAuth { "client" } else { "server" };
-                return Err(wrong(format!(
-                    "may not be used as a {side}: servers need the extended key usages serverAuth and clientAuth"
-                )));
-            }
-            Err(error) if self.is_server => return Err(wrong(format!("cannot be used: {error}"))),
-            Ok(()) if self.is_server && !is_for_servers(chain, roots, now) => {
-                return Err(wrong(
-                    "has no extended key usages: servers need serverAuth and clientAuth".to_owned(),
-                ));
-            }
-            // The servers may know another CA, which signed the client's certificate.
-            Ok(()) | Err(_) => {}
-        }
-        // The dates of a certificate cannot be read directly, but the error tells them.
-        Ok(match verify_server(chain, roots, UnixTime::since_unix_epoch(FAR_FUTURE)) {
-            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-                Some(Duration::from_secs(not_after.as_secs()))
-            }
-            _ => None,
-        })
-    }
 }
 
-/// Whether the CA has signed this certificate for both sides of a connection, in so many words. Many CAs
-/// leave the usages out of the certificates of clients, so a certificate without them opens no port between
-/// servers.
-fn is_for_servers(chain: &[CertificateDer<'_>], roots: &RootCertStore, time: UnixTime) -> bool {
-    let Some((own, intermediates)) = chain.split_first() else { return false };
-    let Ok(own) = EndEntityCert::try_from(own) else { return false };
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    [SERVER_AUTH, CLIENT_AUTH].into_iter().all(|usage| {
-        let usage = KeyUsage::required(usage);
-        own.verify_for_usage(algorithms, &roots.roots, intermediates, time, usage, None, None).is_ok()
+fn server(
+    options: &ServerOptions,
+    own: Arc<CertifiedKey>,
+    servers: Trust,
+    mut cas: Vec<CertificateDer<'static>>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Server, TlsError> {
+    let mut for_clients = options
+        .client_ca_file
+        .as_deref()
+        .map(|file| trusted_cas(Some(file)))
+        .transpose()?
+        .unwrap_or_default();
+    // The file of an intermediate CA often contains the root too.
+    for_clients.retain(|ca| !cas.contains(ca));
+    let keys_for_clients = for_clients.iter().filter_map(|ca| Some(Certificate::parse(ca)?.key)).collect();
+    cas.extend(for_clients);
+    let clients = Trust::new(cas, "a CA of the broker's --tls-ca-file or --tls-client-ca-file".to_owned());
+    let public =
+        options.public_identity.as_ref().map(|(cert, key)| read_identity(cert, key, provider).map(Arc::new));
+    let for_clients = Arc::new(ForClients { own: Arc::clone(&own), public: public.transpose()? });
+    let for_servers: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(Arc::clone(&own)));
+    let config = |shown: &Arc<dyn ResolvesServerCert>, asked: Option<&Trust>, protocols: &[&[u8]]| {
+        let builder = ServerConfig::builder_with_provider(Arc::clone(provider));
+        let builder = builder.with_safe_default_protocol_versions().map_err(internal)?;
+        let builder = match asked {
+            Some(trust) => builder.with_client_cert_verifier(Arc::new(ProofOfKey::new(trust))),
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(Arc::clone(shown));
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        // Many clients prefer the slower ciphers.
+        config.ignore_client_order = true;
+        Ok::<_, TlsError>(Arc::new(config))
+    };
+    let port = |shown: Arc<dyn ResolvesServerCert>, trust: &Trust| {
+        Ok::<_, TlsError>(PortConfigs {
+            silent: config(&shown, None, &[ALPN])?,
+            asking: config(&shown, Some(trust), &[ALPN])?,
+        })
+    };
+    Ok(Server {
+        http: config(&for_servers, None, &[ALPN, ALPN_HTTP1])?,
+        internal: port(for_servers, &servers)?,
+        public: port(for_clients.clone(), &clients)?,
+        names: match options.server_names.is_empty() {
+            true => ServerNames::Shared(Names::of(&own.cert[0])),
+            false => ServerNames::Listed(options.server_names.clone()),
+        },
+        own,
+        for_clients,
+        servers,
+        clients,
+        keys_for_clients,
     })
 }
 
-/// Checks that a certificate may be used as a server. The first one of the chain is the certificate itself.
-fn verify_server(chain: &[CertificateDer<'_>], roots: &RootCertStore, time: UnixTime) -> Result<(), Error> {
-    let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(
-        &ParsedCertificate::try_from(own)?,
-        roots,
-        intermediates,
-        time,
-        algorithms,
-    )
+fn named(path: &Path) -> String {
+    format!("the certificate in {}", path.display())
+}
+
+/// Checks that a certificate is valid now, whoever has signed it. Returns its end.
+fn check_dates(path: &Path, identity: &CertifiedKey, trust: &Trust, side: Side) -> Result<Expiry, TlsError> {
+    // The dates are checked before all else.
+    if let Err(Refusal { cause: Cause::Dates, text }) =
+        trust.verify(&identity.cert[..1], side, UnixTime::now())
+    {
+        return Err(TlsError(format!("{} {text}", named(path))));
+    }
+    let not_after = Certificate::parse(&identity.cert[0]).unwrap_or_default().not_after;
+    Ok(Expiry { what: named(path), at: SystemTime::UNIX_EPOCH + not_after })
+}
+
+/// Checks the certificate for the clients' port, as far as that is possible without its CA. Returns its end.
+fn check_public(path: &Path, public: &CertifiedKey) -> Result<Expiry, TlsError> {
+    let nobody = Trust::new(Vec::new(), String::new());
+    let why = match nobody.verify(&public.cert[..1], Side::Server, UnixTime::now()) {
+        Err(Refusal { cause: Cause::Usage(_), text }) => text,
+        _ if Names::of(&public.cert[0]).hosts_and_addresses().next().is_none() => {
+            "has no host name and no IP address in its subjectAltName".to_owned()
+        }
+        _ => return check_dates(path, public, &nobody, Side::Server),
+    };
+    Err(TlsError(format!("{} {why}", named(path))))
+}
+
+/// The certificates of the CAs in a file, or else those that this machine trusts. There is at least one.
+pub fn trusted_cas(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let is_readable = |ca: &CertificateDer<'_>| webpki::anchor_from_trusted_cert(ca).is_ok();
+    let Some(file) = file else {
+        // The machine may have certificates that rustls cannot read. The others work.
+        let cas: Vec<_> =
+            rustls_native_certs::load_native_certs().certs.into_iter().filter(is_readable).collect();
+        let missing = || TlsError("this machine has no list of trusted CAs: name a CA file".to_owned());
+        return Some(cas).filter(|cas| !cas.is_empty()).ok_or_else(missing);
+    };
+    let cas = Some(read_certificates(file)?).filter(|cas| cas.iter().all(is_readable));
+    cas.ok_or_else(|| TlsError(format!("{} contains a damaged certificate", file.display())))
 }
 
 /// The implementation of the ciphers. rustls panics if it must choose between several itself.
@@ -243,79 +318,4 @@ fn with_alpn(mut config: ClientConfig) -> ClientConfig {
 
 fn internal(error: Error) -> TlsError {
     TlsError(format!("TLS cannot be set up: {error}"))
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|error| TlsError(format!("cannot read {}: {error}", path.display())))
-}
-
-/// Reads at least one certificate.
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ if PrivateKeyDer::from_pem_slice(&pem).is_ok() => Err(TlsError(format!(
-            "{} contains a private key instead of a certificate: are the files swapped?",
-            path.display()
-        ))),
-        _ => Err(TlsError(format!("{} contains no certificate in PEM format", path.display()))),
-    }
-}
-
-fn read_roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in read_certificates(path)? {
-        roots.add(certificate).map_err(|error| {
-            TlsError(format!("{} contains a damaged certificate: {error}", path.display()))
-        })?;
-    }
-    Ok(roots)
-}
-
-/// The CAs that this machine trusts.
-fn machine_roots() -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    // The machine may have certificates that rustls cannot read. The others work.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        return Err(TlsError("this machine has no list of trusted CAs: name a CA file".to_owned()));
-    }
-    Ok(roots)
-}
-
-fn read_identity(cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
-    let chain = read_certificates(cert)?;
-    let pem = read(key)?;
-    // The parser's error is left out, because it could quote the file.
-    let private = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
-        let found = if CertificateDer::from_pem_slice(&pem).is_ok() {
-            "contains a certificate instead of a private key: are the files swapped?"
-        } else {
-            "contains no private key in PEM format"
-        };
-        TlsError(format!("{} {found}", key.display()))
-    })?;
-    CertifiedKey::from_der(chain, private, provider).map_err(|error| {
-        TlsError(match error {
-            Error::InconsistentKeys(_) => {
-                format!(
-                    "the key in {} does not belong to the certificate in {}",
-                    key.display(),
-                    cert.display()
-                )
-            }
-            _ => format!("the key in {} cannot be used: ECDSA, Ed25519 and RSA keys can", key.display()),
-        })
-    })
-}
-
-/// A time in its largest unit.
-fn rough(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} seconds"),
-        120..7_200 => format!("{} minutes", seconds / 60),
-        7_200..172_800 => format!("{} hours", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
 }

@@ -1,72 +1,181 @@
-//! The name of a client in its certificate, and how long the certificate proves it.
+//! The names in a certificate: which one is a client's principal, and which ones make it a server's.
 
-use std::time::Duration;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use webpki::EndEntityCert;
 
-use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, Error, KeyUsage};
-
-/// The start of the year 10000, since 1970. Every certificate has expired by then.
-const AFTER_ALL_DATES: Duration = Duration::from_secs(253_402_300_800);
+use crate::certificate::Certificate;
 
 /// How SPIFFE ids begin.
 const SPIFFE: &str = "spiffe://";
 
-/// The principal that a certificate proves: its SPIFFE id, or `cert:NAME` with its DNS name. `None` if it has
-/// no such name, or several. Then nobody could tell which one counts.
-pub fn principal(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    let mut uris = certificate.valid_uri_names().filter(|uri| uri.starts_with(SPIFFE));
-    if let Some(id) = uris.next() {
-        return uris.next().is_none().then(|| id.to_owned());
-    }
-    let mut names = certificate.valid_dns_names();
-    let name = names.next()?;
-    names.next().is_none().then(|| format!("cert:{}", name.to_ascii_lowercase()))
+/// The names of a certificate. Host names are in small letters.
+#[derive(Debug, Default)]
+pub(crate) struct Names {
+    spiffe_ids: Vec<String>,
+    hosts: Vec<String>,
+    addresses: Vec<String>,
+    common_names: Vec<String>,
 }
 
-/// When a certificate expires, since 1970. `None` if it cannot be read.
-pub(crate) fn not_after(certificate: &CertificateDer<'_>) -> Option<Duration> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    // The dates of a certificate cannot be read directly, but the error tells them. They are checked before
-    // any signature.
-    let time = UnixTime::since_unix_epoch(AFTER_ALL_DATES);
-    match certificate.verify_for_usage(&[], &[], &[], time, KeyUsage::client_auth(), None, None).err()? {
-        Error::CertExpired { not_after, .. } => Some(Duration::from_secs(not_after.as_secs())),
-        _ => None,
+/// The principal that a certificate proves: its SPIFFE id, or `cert:NAME`. `None` if it has no name, or several
+/// SPIFFE ids. The signature is not checked.
+pub fn principal(certificate: &CertificateDer<'_>) -> Option<String> {
+    Names::of(certificate).principal(true).ok()
+}
+
+/// Whether a certificate is for this host name or IP address.
+pub(crate) fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let both = EndEntityCert::try_from(certificate).ok().zip(ServerName::try_from(host).ok());
+    both.is_some_and(|(certificate, host)| certificate.verify_is_valid_for_subject_name(&host).is_ok())
+}
+
+fn is_spiffe_id(name: &str) -> bool {
+    name.get(..SPIFFE.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SPIFFE))
+}
+
+impl Names {
+    /// The names of a certificate; none if it is damaged.
+    pub(crate) fn of(der: &CertificateDer<'_>) -> Names {
+        let (Ok(checked), Some(fields)) = (EndEntityCert::try_from(der), Certificate::parse(der)) else {
+            return Names::default();
+        };
+        Names {
+            spiffe_ids: checked
+                .valid_uri_names()
+                .filter(|uri| is_spiffe_id(uri))
+                .map(str::to_owned)
+                .collect(),
+            hosts: checked.valid_dns_names().map(str::to_ascii_lowercase).collect(),
+            addresses: fields.addresses.iter().map(ToString::to_string).collect(),
+            common_names: fields.subject.common_names.iter().map(|name| name.to_ascii_lowercase()).collect(),
+        }
+    }
+
+    /// The SPIFFE id, or else the DNS name that is also the common name, or else the first DNS name, or else the
+    /// common name. Name constraints of a CA do not limit the common name, so with them it must not count alone.
+    /// The error follows the words "the certificate".
+    pub(crate) fn principal(&self, trusts_common_name: bool) -> Result<String, &'static str> {
+        let host = self.hosts.iter().find(|host| self.common_names.contains(host)).or(self.hosts.first());
+        match (&self.spiffe_ids[..], host, &self.common_names[..]) {
+            ([id], ..) => Ok(id.clone()),
+            ([_, _, ..], ..) => Err("has several SPIFFE ids; create one with a single id"),
+            (_, Some(host), _) => Ok(format!("cert:{host}")),
+            (_, _, [_]) if !trusts_common_name => {
+                Err("needs a DNS name, because its CA has name constraints")
+            }
+            (_, _, [name]) => Ok(format!("cert:{name}")),
+            _ => Err("has no SPIFFE id, no DNS name and no single common name"),
+        }
+    }
+
+    /// The host names and IP addresses.
+    pub(crate) fn hosts_and_addresses(&self) -> impl Iterator<Item = &String> {
+        self.hosts.iter().chain(&self.addresses)
+    }
+
+    /// Whether the certificate has an IP address.
+    pub(crate) fn has_address(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    /// The names by which servers recognise each other unless a setting lists them. A workload of a trust domain
+    /// can choose host names more easily than its SPIFFE id, so the id alone counts if there is one.
+    fn identifying(&self) -> Vec<&String> {
+        match self.spiffe_ids.is_empty() {
+            true => self.hosts_and_addresses().collect(),
+            false => self.spiffe_ids.iter().collect(),
+        }
+    }
+}
+
+/// Decides by its names whether a certificate is a server's.
+#[derive(Debug)]
+pub(crate) enum ServerNames {
+    /// It shares a name with the own certificate.
+    Shared(Names),
+    /// One of its names is listed. `*.example.com` stands for one label, and `*` for every certificate.
+    Listed(Vec<String>),
+}
+
+impl ServerNames {
+    /// The error follows the words "the certificate".
+    pub(crate) fn check(&self, names: &Names) -> Result<(), &'static str> {
+        match self {
+            ServerNames::Shared(own) => {
+                let own = own.identifying();
+                let is_shared = names.identifying().iter().any(|name| own.contains(name));
+                is_shared.then_some(()).ok_or(
+                    "shares no name with this server's: list the names of all servers in --tls-server-names",
+                )
+            }
+            ServerNames::Listed(listed) => {
+                let has = |listed: &String| {
+                    let is_host = |host: &String| {
+                        let domain =
+                            host.split_once('.').map(|(_, domain)| domain).zip(listed.strip_prefix("*."));
+                        host.eq_ignore_ascii_case(listed)
+                            || domain.is_some_and(|(a, b)| a.eq_ignore_ascii_case(b))
+                    };
+                    listed == "*"
+                        || names.spiffe_ids.contains(listed)
+                        || names.hosts_and_addresses().any(is_host)
+                };
+                listed.iter().any(has).then_some(()).ok_or("has none of the names in --tls-server-names")
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rcgen::{CertificateParams, KeyPair, SanType};
-    use std::time::SystemTime;
+    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 
-    const EXPIRES: Duration = Duration::from_secs(2_000_000_000);
-
-    fn certificate(dns_names: &[&str], uris: &[&str]) -> CertificateDer<'static> {
-        let mut params = CertificateParams::default();
-        params.not_after = (SystemTime::UNIX_EPOCH + EXPIRES).into();
-        let dns_names = dns_names.iter().map(|name| SanType::DnsName((*name).try_into().unwrap()));
-        let uris = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap()));
-        params.subject_alt_names = dns_names.chain(uris).collect();
+    fn certificate(common_name: &str, hosts: &[&str], uris: &[&str]) -> CertificateDer<'static> {
+        let mut params =
+            CertificateParams::new(hosts.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
+        params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
+        params.distinguished_name = DistinguishedName::new();
+        let kind = if common_name.is_empty() { DnType::OrganizationName } else { DnType::CommonName };
+        params.distinguished_name.push(kind, common_name);
         params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
     }
 
     #[test]
-    fn a_single_spiffe_id_or_dns_name_is_the_principal() {
-        let of = |dns_names: &[&str], uris: &[&str]| principal(&certificate(dns_names, uris));
+    fn one_name_of_a_certificate_is_the_principal() {
+        let of = |name, hosts: &[&str], uris: &[&str]| principal(&certificate(name, hosts, uris));
         let id = "spiffe://example.com/Billing";
-        assert_eq!(of(&[], &[id]).as_deref(), Some(id));
-        assert_eq!(of(&["a", "b"], &["https://example.com", id]).as_deref(), Some(id), "the id wins");
-        assert_eq!(of(&["a"], &[id, "spiffe://example.com/admin"]), None);
-        assert_eq!(of(&["Billing"], &["https://example.com"]).as_deref(), Some("cert:billing"));
-        assert_eq!(of(&["a", "b"], &[]), None);
-        assert_eq!(of(&[], &[]), None);
+        assert_eq!(of("a", &["a", "b"], &["https://example.com", id]).as_deref(), Some(id), "the id wins");
+        assert_eq!(of("a", &["a"], &[id, "spiffe://example.com/admin"]), None);
+        assert_eq!(of("admin", &["Billing"], &["https://example.com"]).as_deref(), Some("cert:billing"));
+        assert_eq!(of("B", &["a", "b"], &[]).as_deref(), Some("cert:b"));
+        assert_eq!(of("c", &["a", "b"], &[]).as_deref(), Some("cert:a"));
+        assert_eq!(of("Jane Doe", &[], &[]).as_deref(), Some("cert:jane doe"));
+        assert_eq!(of("", &[], &[]), None);
+        assert!(Names::of(&certificate("admin", &[], &[])).principal(false).is_err());
     }
 
     #[test]
-    fn the_end_of_a_certificate_is_read() {
-        assert_eq!(not_after(&certificate(&["a"], &[])), Some(EXPIRES));
+    fn a_server_shares_a_name_or_has_a_listed_one() {
+        let names = |hosts: &[&str], uris: &[&str]| Names::of(&certificate("broker", hosts, uris));
+        let is_server =
+            |rule: &ServerNames, hosts: &[&str], uris: &[&str]| rule.check(&names(hosts, uris)).is_ok();
+        let (ours, theirs) = ("spiffe://example.com/thalweg", "spiffe://example.com/shop");
+
+        let shared = ServerNames::Shared(names(&["broker-1", "10.0.0.1", "localhost"], &[]));
+        assert!(
+            is_server(&shared, &["broker-2", "localhost"], &[]) && is_server(&shared, &["10.0.0.1"], &[])
+        );
+        assert!(!is_server(&shared, &["shop"], &[]) && !is_server(&shared, &["localhost"], &[theirs]));
+        let shared = ServerNames::Shared(names(&["localhost"], &[ours]));
+        assert!(is_server(&shared, &["broker-2"], &[ours]) && !is_server(&shared, &["localhost"], &[theirs]));
+
+        let listed = ServerNames::Listed(vec!["*.Thalweg.internal".to_owned(), ours.to_owned()]);
+        assert!(is_server(&listed, &["b.thalweg.internal"], &[]) && is_server(&listed, &[], &[ours]));
+        for other in
+            ["localhost", "thalweg.internal", "a.b.thalweg.internal", "b.thalweg.internal.example.com"]
+        {
+            assert!(!is_server(&listed, &[other], &[theirs]), "{other}");
+        }
     }
 }

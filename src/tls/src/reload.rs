@@ -7,13 +7,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use arc_swap::ArcSwap;
 
-use crate::TlsError;
 use crate::load::{Files, Loaded};
+use crate::{Expiry, ServerOptions, TlsError};
 
 /// How often the files are checked for changes by default.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Certificates for encrypted connections. They are read from files in PEM format.
+/// Certificates for encrypted connections. They are read from files in the format PEM or DER.
 ///
 /// New connections notice within 10 seconds that files were replaced. If the new files do not fit together,
 /// the old certificates stay in use. Open connections are not affected. Cloning is cheap.
@@ -63,7 +63,7 @@ impl Tls {
         ca_file: Option<PathBuf>,
         identity: Option<(PathBuf, PathBuf)>,
     ) -> Result<Tls, TlsError> {
-        Tls::load(Files { ca: ca_file, identity, is_server: false })
+        Tls::load(Files { ca: ca_file, identity, server: None })
     }
 
     /// For servers, which also connect to each other. Their certificate must be signed by a CA in `ca_file`.
@@ -72,8 +72,18 @@ impl Tls {
         cert_file: impl Into<PathBuf>,
         key_file: impl Into<PathBuf>,
     ) -> Result<Tls, TlsError> {
+        Tls::of_server_with(ca_file, cert_file, key_file, ServerOptions::default())
+    }
+
+    /// Like [`of_server`](Self::of_server), with further settings.
+    pub fn of_server_with(
+        ca_file: impl Into<PathBuf>,
+        cert_file: impl Into<PathBuf>,
+        key_file: impl Into<PathBuf>,
+        options: ServerOptions,
+    ) -> Result<Tls, TlsError> {
         let identity = Some((cert_file.into(), key_file.into()));
-        Tls::load(Files { ca: Some(ca_file.into()), identity, is_server: true })
+        Tls::load(Files { ca: Some(ca_file.into()), identity, server: Some(options) })
     }
 
     /// Connects without TLS to servers that do not support it, or whose certificate is not accepted. This is
@@ -107,9 +117,19 @@ impl Tls {
         self.inner.files.trusted()
     }
 
-    /// The end of the own certificate's validity.
+    /// The first of the [`expiries`](Self::expiries).
     pub fn not_after(&self) -> Option<SystemTime> {
-        self.inner.loaded.load().not_after.map(|not_after| SystemTime::UNIX_EPOCH + not_after)
+        self.loaded().expiries.iter().map(|expiry| expiry.at).min()
+    }
+
+    /// When each own certificate ends. A server's certificate also ends with its CAs.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.loaded().expiries.clone()
+    }
+
+    /// The certificates in use.
+    pub(crate) fn loaded(&self) -> Arc<Loaded> {
+        self.inner.loaded.load_full()
     }
 
     /// The certificates for the next connection.
@@ -119,7 +139,7 @@ impl Tls {
             // A panic in the check is printed, and the old certificates stay in use.
             let _ = tokio::task::spawn_blocking(move || inner.check()).await;
         }
-        self.inner.loaded.load_full()
+        self.loaded()
     }
 
     /// Reads the files again at once.

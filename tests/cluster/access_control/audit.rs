@@ -80,9 +80,11 @@ fn repeated_calls_that_change_nothing_are_counted_and_not_logged_one_by_one() {
         assert_eq!(found.len(), 1, "{lines:#?}");
         found[0]
     };
-    let denied = only(&|line| line["principal"] == "user:billing" && line["operation"] != "describe");
+    let denied = only(&|line| {
+        line["message"] == "denied" && line["principal"] == "user:billing" && line["operation"] != "describe"
+    });
     let failed = only(&|line| line["method"] == "delete_user");
-    assert_eq!((&denied["message"], &failed["outcome"]), (&json!("denied"), &json!("InvalidArgument")));
+    assert_eq!(failed["outcome"], "InvalidArgument");
     for first in [denied, failed] {
         let count = only(&|line| line["message"] == "repeated" && line["event"] == first["event"]);
         assert_eq!(count["repeated"], CALLS - 1);

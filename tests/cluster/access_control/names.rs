@@ -126,5 +126,5 @@ fn s14_a_spiffe_certificate_has_the_rights_of_its_whole_id() {
     {
         run(&[other], &["produce", "events"]).refused(&[&format!("{other} has no right to")]);
     }
-    run(&[ID, "spiffe://example.com/other"], &["produce", "events"]).refused(&["needs a credential"]);
+    run(&[ID, "spiffe://example.com/other"], &["produce", "events"]).refused(&["several SPIFFE ids"]);
 }

@@ -75,3 +75,34 @@ fn clients_work_while_the_provider_changes_its_keys_goes_away_and_comes_back() {
     renew(&fourth);
     assert!(!is_accepted(&first), "a key that the provider has withdrawn");
 }
+
+#[test]
+fn the_groups_in_a_long_token_are_roles_also_in_a_consumer_group() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (provider, key) = (runtime.block_on(Server::start()), Key::new("1"));
+    *provider.keys.lock().unwrap() = vec![key.public()];
+    let settings = format!(
+        "name=people issuer={} ca-file={} groups-claim=groups",
+        provider.issuer(),
+        provider.ca.path().display()
+    );
+    let secured = Secured::start(&[("THALWEG_OIDC_PROVIDERS", &settings)]);
+    let mut claims = provider.claims();
+    claims["sub"] = "Jane Doe".into();
+    claims["groups"] =
+        (0..200).map(|number| format!("{number:036}")).chain(["Shop Staff".to_owned()]).collect();
+    std::fs::write(secured.token_file("jane"), key.token(claims)).unwrap();
+    secured.admin(&["topic", "create", "events", "secrets"]);
+    secured.admin(&["acl", "add", "role:people:Shop Staff", "read,write", "events", "group:shop"]);
+    secured.admin(&["acl", "add", "role:Shop Staff", "write", "secrets"]);
+
+    secured.by("jane", &["produce", "events"]).input("one\n").run().ok();
+    secured
+        .by("jane", &["produce", "secrets"])
+        .input("one\n")
+        .run()
+        .refused(&["oidc:people:Jane Doe has no right"]);
+    let read =
+        ["consume", "events", "--group", "shop", "--auto-offset-reset", "earliest", "--max-records", "1"];
+    assert_eq!(secured.by("jane", &read).run().ok().text(), "one\n");
+}

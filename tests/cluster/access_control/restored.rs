@@ -1,10 +1,13 @@
 //! Users, tokens, rules, roles and quotas return after the controllers have lost them.
 
-use super::{ADMIN_TOKEN, PASSWORD};
+use super::{ADMIN_TOKEN, PASSWORD, with_token};
 use crate::harness::{Cluster, Output, Setup, copy_folder, eventually};
 use serde_json::Value;
 use std::fs;
 use tempfile::TempDir;
+use thalweg_proto::v1::DescribeCallerRequest;
+use thalweg_proto::v1::access_service_client::AccessServiceClient;
+use tonic::transport::Endpoint;
 
 /// One controller, two brokers that need credentials, and the folder of the credentials.
 struct Guarded {
@@ -62,6 +65,17 @@ impl Guarded {
         self.by(broker, user, &["token", "whoami"]).refused(&["the token is not valid"]);
     }
 
+    /// Checks that a token does not work because of a restore. The command line would wait for its end.
+    #[track_caller]
+    fn assert_waits(&self, broker: i32, user: &str) {
+        let request = with_token(&fs::read_to_string(self.file(user)).unwrap(), DescribeCallerRequest {});
+        let endpoint = Endpoint::from_shared(format!("http://{}", self.cluster.endpoint(broker))).unwrap();
+        let call = async { AccessServiceClient::new(endpoint.connect_lazy()).describe_caller(request).await };
+        let refused = tokio::runtime::Runtime::new().unwrap().block_on(call).unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::Unavailable, "{refused}");
+        assert!(refused.message().contains("are being restored"), "{refused}");
+    }
+
     fn lists(&self) -> [String; 3] {
         ["acl", "role", "quota"].map(|what| self.admin(&[what, "list"]))
     }
@@ -101,7 +115,7 @@ fn access_data_returns_from_the_newest_copy_after_all_controllers_are_lost() {
 
     // The broker with the older copy reports first.
     guarded.cluster.broker(2).start();
-    guarded.assert_refused(2, "revoked");
+    guarded.assert_waits(2, "revoked");
     guarded.cluster.broker(1).start();
     for broker in [1, 2] {
         guarded.await_token(broker, "billing");
@@ -165,7 +179,7 @@ fn a_restore_without_a_broker_needs_a_command_and_its_return_changes_nothing() {
     // The saved copy survives a crash during the wait.
     guarded.cluster.broker(1).kill();
     guarded.cluster.broker(1).start();
-    guarded.by(1, "billing", &["token", "whoami"]).refused(&["are being restored"]);
+    guarded.assert_waits(1, "billing");
     guarded.by(1, "admin", &["token", "list"]).refused(&["are being restored"]);
     guarded.admin(&["cluster", "set-aside", "restore", "@access"]);
     guarded.await_token(1, "revoked");
@@ -201,7 +215,7 @@ fn an_older_copy_that_follows_empty_controllers_does_not_bring_a_revoked_token_b
             copy_folder(&folder.with_extension("copy"), &folder);
             guarded.cluster.controller(1).start();
         }
-        [1, 2].into_iter().for_each(|id| guarded.cluster.broker(id).start());
+        [1, 2].into_iter().for_each(|id| drop(guarded.cluster.broker(id).start()));
         for broker in [1, 2] {
             guarded.await_token(broker, "billing");
             guarded.assert_refused(broker, "revoked");

@@ -2,7 +2,7 @@
 
 use super::load::{self, Load};
 use super::{CALM, PARTITIONS, Process, TOPIC, WHOLE_AGAIN_MS, order, restart, server_of, setup, start};
-use crate::harness::{Certificates, Cli, Cluster, Reading, Setup};
+use crate::harness::{Certificates, Cli, Cluster, Reading, Setup, from_workspace, program_under_test};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -137,4 +137,67 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
         .args(["--tls-ca-file", &next.path("old.crt")])
         .run();
     assert!(refused.stderr.contains("is not signed by a CA in"), "{}", refused.stderr);
+}
+
+#[test]
+#[ignore = "long: needs a released version with access control in THALWEG_OLD_BINARY"]
+fn a_secured_cluster_is_upgraded_without_an_error_for_clients() {
+    let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
+    let program = Some(from_workspace(old.as_ref()).canonicalize().expect("THALWEG_OLD_BINARY is a file"));
+    let certificates = Certificates::new();
+    let admin = certificates.path("admin.token");
+    std::fs::write(&admin, "the-administrators-token").unwrap();
+    let (mut variables, mut command_variables) =
+        (certificates.of_server("required"), certificates.of_client());
+    variables.push(("THALWEG_ACCESS_CONTROL".to_owned(), "required".to_owned()));
+    variables.push(("THALWEG_ADMIN_TOKEN_FILE".to_owned(), admin.clone()));
+    command_variables.push(("THALWEG_TOKEN_FILE".to_owned(), admin));
+    let mut cluster = Cluster::start_with(Setup { program, variables, command_variables, ..setup() });
+    cluster.create_topic(TOPIC, PARTITIONS, &[]);
+    let token = cluster.cli(&["token", "create", "migrants"]).run().ok().text();
+    cluster
+        .cli(&[
+            "acl",
+            "add",
+            "migrants",
+            "read,write",
+            TOPIC,
+            "other",
+            "group:migrants",
+            "transactional-id:job",
+        ])
+        .run()
+        .ok();
+    cluster.create_topic("other", 1, &[]);
+    let file = certificates.path("migrants.token");
+    std::fs::write(&file, &token).unwrap();
+    let transaction = |cluster: &Cluster| {
+        cluster
+            .cli(&["produce", "other", "--transactional-id", "job", "--token-file", &file])
+            .input("one\n")
+            .run()
+            .ok();
+    };
+    let config = ClientConfig::from(cluster.bootstrap().as_str()).tls(certificates.tls(None));
+    let config = config.token(Token::new(token.trim()).unwrap());
+    let reader = Reader::start(config.clone());
+    let mut load = Load::start_with(config);
+    load.begin("the upgrade");
+    for process in order(&cluster) {
+        transaction(&cluster);
+        restart(&mut cluster, process, Some(&program_under_test()));
+    }
+    super::level(&cluster);
+    cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
+    load.begin("after it");
+    transaction(&cluster);
+    restart(&mut cluster, Process::Broker(1), None);
+    transaction(&cluster);
+    let written = load.finish();
+    let stored = load::read_all(&cluster);
+    written.check(&stored);
+    assert!(reader.finish(written.count()) == stored, "the consumer got every record once and in order");
+    let committed =
+        ["consume", "other", "--from-beginning", "--isolation", "read-committed", "--max-records", "10"];
+    assert_eq!(cluster.cli(&committed).run().ok().text(), "one\n".repeat(10));
 }

@@ -139,6 +139,7 @@ impl BrokerNode {
             mode: AccessMode::Required,
             super_users: Vec::new(),
             oidc: None,
+            ignores_other_brokers: false,
             admin_token: Some(SecretHash::of(ADMIN_TOKEN)),
         };
         // Messages take much longer than in a real network.

@@ -260,7 +260,7 @@ impl Work {
         }
         let mut others = Vec::new();
         if first && restores {
-            tokio::task::spawn_local(workload::restore_topics(bootstrap.clone()));
+            tokio::task::spawn_local(workload::restore_topics(Rc::clone(&run_state), bootstrap.clone()));
         } else if first {
             let rights = workload::rights::change_and_use(Rc::clone(&run_state), bootstrap.clone(), nodes);
             others.push(tokio::task::spawn_local(rights));

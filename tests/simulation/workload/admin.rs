@@ -28,7 +28,8 @@ pub async fn create_topics(
 }
 
 /// Restores topics that the metadata has lost, as an operator does. Does not end.
-pub async fn restore_topics(bootstrap: Vec<String>) {
+pub async fn restore_topics(run_state: Rc<RunState>, bootstrap: Vec<String>) {
+    run_state.sets_aside.set(true);
     let admin = connect(&bootstrap).await.admin();
     loop {
         sleep(Duration::from_secs(5)).await;

@@ -1,4 +1,4 @@
-//! A guest whose rights to read and write are given and taken away. No broker may let it read or write after
+//! A guest whose rights to read and write are given and taken away, and whose token is revoked and replaced. No broker may let it read or write after
 //! the broker's own metadata forbids it, or refuse it while the metadata allows it. Its open streams must end
 //! within a second.
 
@@ -45,7 +45,7 @@ struct Known {
 struct Guest<'a> {
     run_state: &'a RunState,
     broker: &'a BrokerNode,
-    token_id: &'a str,
+    token_id: String,
     channel: KnownChannel,
     /// A stream that was opened with the right, and the process that serves it.
     tail: Option<(Streaming<proto::TailResponse>, usize)>,
@@ -54,25 +54,27 @@ struct Guest<'a> {
 /// Changes the guest's rights, and reads and writes as the guest, until the producers are done.
 pub async fn change_and_use(run_state: Rc<RunState>, bootstrap: Vec<String>, brokers: Vec<BrokerNode>) {
     let (client, mut dice) = (connect(&bootstrap).await, run_state.dice());
-    let token = loop {
-        match client.admin().create_token(GUEST, "", None).await {
-            Ok(created) => break created,
-            Err(error) => tracing::info!(target: "thalweg_simulation", %error, "no token yet"),
-        }
-        sleep(PAUSE.1).await;
-    };
-    let id = token.description.map(|description| description.id).unwrap_or_default();
     let dialer = net::dialer();
-    let mut guests: Vec<_> = std::iter::zip(&bootstrap, &brokers)
-        .map(|(endpoint, broker)| {
-            let channel =
-                with_token(dialer.channel(endpoint).expect("the host names are valid"), &token.token);
-            Guest { run_state: &run_state, broker, token_id: &id, channel, tail: None }
-        })
-        .collect();
-    let mut has_rights = false;
+    let (mut guests, mut has_rights, mut is_revoked) = (Vec::<Guest<'_>>::new(), false, true);
     while run_state.phase() < Phase::Drain {
-        if dice.chance(10) {
+        if is_revoked && (guests.is_empty() || dice.chance(10)) {
+            let Ok(created) = client.admin().create_token(GUEST, "", None).await else {
+                sleep(PAUSE.1).await;
+                continue;
+            };
+            let id = created.description.map(|description| description.id).unwrap_or_default();
+            let guest = |(endpoint, broker): (&String, _)| {
+                let channel =
+                    with_token(dialer.channel(endpoint).expect("the host names are valid"), &created.token);
+                Guest { run_state: &run_state, broker, token_id: id.clone(), channel, tail: None }
+            };
+            (guests, is_revoked) = (std::iter::zip(&bootstrap, &brokers).map(guest).collect(), false);
+        } else if !is_revoked && dice.chance(3) {
+            // The guest goes on with the revoked token for a while.
+            let outcome = client.admin().delete_token(&guests[0].token_id).await;
+            tracing::info!(target: "thalweg_simulation", ?outcome, "the guest's token is revoked");
+            is_revoked = true;
+        } else if dice.chance(10) {
             has_rights = !has_rights;
             change(&client, has_rights).await;
         }
@@ -89,7 +91,7 @@ pub async fn change_and_use(run_state: Rc<RunState>, bootstrap: Vec<String>, bro
 impl Guest<'_> {
     /// Reads with a unary call. Returns whether the broker has refused it for a missing right.
     async fn read(&self) -> bool {
-        let before = known(self.broker, self.token_id);
+        let before = known(self.broker, &self.token_id);
         let partition = proto::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
         let request =
             proto::FetchRequest { partitions: vec![partition], max_wait_ms: Some(0), ..Default::default() };
@@ -101,7 +103,7 @@ impl Guest<'_> {
     }
 
     async fn write(&self) {
-        let before = known(self.broker, self.token_id);
+        let before = known(self.broker, &self.token_id);
         let records = proto::RecordSet { records: vec![proto::Record::default()] };
         let payload = Some(proto::produce_request::Payload::Records(records));
         let request =
@@ -115,7 +117,7 @@ impl Guest<'_> {
 
     /// Opens a stream while the guest has the right, and checks that it ends when the right is gone.
     async fn tail(&mut self) {
-        let Some(before) = known(self.broker, self.token_id) else { return };
+        let Some(before) = known(self.broker, &self.token_id) else { return };
         if before.has_rights {
             let request =
                 proto::TailRequest { topic: TOPIC.to_owned(), partitions: vec![0], ..Default::default() };
@@ -129,7 +131,7 @@ impl Guest<'_> {
         sleep(ENDS_WITHIN).await;
         // The network may delay the end of the stream, but not beyond later answers on the same connection.
         // The first call may have waited for a frozen broker.
-        if !self.read().await || !self.read().await || known(self.broker, self.token_id) != Some(before) {
+        if !self.read().await || !self.read().await || known(self.broker, &self.token_id) != Some(before) {
             return;
         }
         let ended = async { while let Ok(Some(_)) = stream.message().await {} };
@@ -142,7 +144,7 @@ impl Guest<'_> {
     /// Compares an answer with what the broker knew. The answer tells nothing if the rules have changed
     /// meanwhile.
     fn judge(&self, before: Option<Known>, is_allowed: bool, is_refused: bool, forbidden: Kind) {
-        let Some(before) = before.filter(|_| before == known(self.broker, self.token_id)) else { return };
+        let Some(before) = before.filter(|_| before == known(self.broker, &self.token_id)) else { return };
         if is_allowed && !before.has_rights {
             self.report(forbidden, "allowed without the right", before);
         } else if is_refused && before.has_rights {

@@ -72,12 +72,12 @@ spec:
                         description: "Deny the operations. This wins over all that allows them."
                         type: boolean
                       operations:
-                        description: "The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs or all."
+                        description: "The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, operate or all."
                         items:
                           maxLength: 20
                           minLength: 1
                           type: string
-                        maxItems: 9
+                        maxItems: 10
                         minItems: 1
                         type: array
                       resources:
@@ -206,12 +206,12 @@ spec:
                             description: "Deny the operations. This wins over all that allows them."
                             type: boolean
                           operations:
-                            description: "The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs or all."
+                            description: "The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, operate or all."
                             items:
                               maxLength: 20
                               minLength: 1
                               type: string
-                            maxItems: 9
+                            maxItems: 10
                             minItems: 1
                             type: array
                           resources:

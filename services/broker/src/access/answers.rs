@@ -172,6 +172,8 @@ impl FilteredAnswer for v1::PollResponse {
         for topics in [&mut self.assigned, &mut self.revoking, &mut self.lost] {
             retain_topics(access, topics);
         }
+        // A client can put any topic's id into its cursor.
+        self.skipped.retain(|skipped| may_describe(access, &skipped.topic));
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use thalweg_core::access::{Operation, Principal, Resource};
+use thalweg_core::access::{Operation, Principal, Resource, Token};
 use thalweg_proto::ApiError;
 use thalweg_runtime::Shutdown;
 use tokio::time::Instant;
@@ -30,6 +30,8 @@ pub struct Audit {
     uses: Events,
     /// Changes that certainly had no effect.
     refused_changes: Events,
+    refused_credentials: AtomicU64,
+    denials: AtomicU64,
 }
 
 /// A call that changes the cluster, and how it has ended.
@@ -52,6 +54,8 @@ pub struct EndedChange<'a> {
 pub struct Origin<'a> {
     /// The caller, if the broker knows it.
     pub principal: Option<&'a Principal>,
+    /// The id of the caller's token; empty if it has none.
+    pub token: &'a str,
     /// The caller's address.
     pub address: Option<IpAddr>,
     /// The path of the method.
@@ -115,6 +119,7 @@ impl Audit {
         resource: Resource<'_>,
         rule: impl FnOnce() -> String,
     ) {
+        self.denials.fetch_add(1, Ordering::Relaxed);
         if let Some(repeats) = self.count(&self.refusals, (origin, operation, resource)) {
             decided("denied", origin, (operation, resource), &rule(), &repeats);
         }
@@ -122,6 +127,7 @@ impl Audit {
 
     /// Logs that a credential is not valid.
     pub fn refused_credential(&self, address: Option<IpAddr>, why: &ApiError) {
+        self.refused_credentials.fetch_add(1, Ordering::Relaxed);
         let key = (address, &why.message);
         if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
             let address = text(address);
@@ -140,6 +146,7 @@ impl Audit {
             tracing::info!(target: "thalweg_audit", principal, address, "logged in");
             return;
         };
+        self.refused_credentials.fetch_add(1, Ordering::Relaxed);
         let key = (principal, &address, "login");
         if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refusals, key) {
             let why = error.code.as_str();
@@ -148,28 +155,43 @@ impl Audit {
     }
 
     /// Logs a call that changes the cluster. Each call that may have had an effect gets its own line.
-    pub fn changed(&self, principal: Option<&Principal>, address: Option<IpAddr>, change: &EndedChange<'_>) {
+    pub fn changed(&self, origin: Origin<'_>, change: &EndedChange<'_>) {
         let EndedChange { method, request, outcome, is_refused, rights } = *change;
-        let (principal, address) = (name(principal), text(address));
+        let (principal, token, address) = (name(origin.principal), origin.token, text(origin.address));
         if !is_refused {
-            tracing::info!(target: "thalweg_audit", principal, address, method, request, outcome, rights, "change");
+            tracing::info!(target: "thalweg_audit", principal, token, address, method, request, outcome, rights, "change");
             return;
         }
-        let key = (principal, &address, method, request, outcome);
+        let key = (principal, token, &address, method, request, outcome);
         if let Some(Repeats { event, repeated, dropped }) = self.count(&self.refused_changes, key) {
             let request = shorten(request);
             tracing::info!(
                 target: "thalweg_audit",
-                principal, address, method, request, outcome, rights, event, repeated, dropped, "change"
+                principal, token, address, method, request, outcome, rights, event, repeated, dropped, "change"
             );
         }
+    }
+
+    /// Logs a new token or login, so that the id in later lines can be traced back.
+    pub fn created(&self, token: &Token) {
+        tracing::info!(target: "thalweg_audit", principal = token.principal.as_str(), token = token.id.as_str(), "token created");
+    }
+
+    /// How many calls and logins had no valid credential.
+    pub fn refused_credentials(&self) -> u64 {
+        self.refused_credentials.load(Ordering::Relaxed)
+    }
+
+    /// How often a caller lacked a right.
+    pub fn denials(&self) -> u64 {
+        self.denials.load(Ordering::Relaxed)
     }
 
     /// Logs that a caller has opened a stream.
     pub fn opened(&self, origin: Origin<'_>, rule: &str) {
         if let Some(Repeats { event, repeated, dropped }) = self.count(&self.uses, origin) {
             let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
-            tracing::info!(target: "thalweg_audit", principal, address, path, rule, event, repeated, dropped, "stream opened");
+            tracing::info!(target: "thalweg_audit", principal, token = origin.token, address, path, rule, event, repeated, dropped, "stream opened");
         }
     }
 
@@ -272,7 +294,7 @@ fn decided(
     let (principal, address, path) = (name(origin.principal), text(origin.address), origin.path);
     tracing::info!(
         target: "thalweg_audit",
-        principal, address, path, %operation, %resource, rule, event, repeated, dropped, "{decision}"
+        principal, token = origin.token, address, path, %operation, %resource, rule, event, repeated, dropped, "{decision}"
     );
 }
 

@@ -10,13 +10,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::access::{
-    AccessImage, BEING_RESTORED, Decision, Operation, Principal, Resource, Token, bearer_token, token_id,
-};
+use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, bearer_token, token_id};
+use thalweg_core::metadata::features::OWNERS_LEVEL;
 use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
-use thalweg_oidc::{Provider, TokenError};
+use thalweg_oidc::{Providers, TokenError};
 use thalweg_proto::ApiError;
-use thalweg_runtime::tls::PeerName;
+use thalweg_runtime::tls::{PeerName, RefusedCertificate};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tonic::transport::server::TcpConnectInfo;
@@ -38,9 +37,22 @@ pub struct Credential {
     pub token: Option<Arc<Token>>,
     /// When the credential ends.
     pub expires: Option<Timestamp>,
+    /// The caller's groups at its identity provider, as roles.
+    pub roles: Vec<Principal>,
+    /// The id that an identity provider has given its token.
+    foreign_id: Option<String>,
 }
 
 impl Credential {
+    fn new(principal: Principal, expires: Option<Timestamp>) -> Credential {
+        Credential { principal, token: None, expires, roles: Vec::new(), foreign_id: None }
+    }
+
+    /// The id of the token, for the audit log. Empty if the credential has none.
+    pub fn id(&self) -> &str {
+        self.token.as_ref().map(|token| token.id.as_str()).or(self.foreign_id.as_deref()).unwrap_or_default()
+    }
+
     /// Whether the credential has ended by the clock of the cluster.
     pub fn has_expired(&self, control: &AccessControl) -> bool {
         self.expires.is_some_and(|expires| expires <= control.now())
@@ -53,7 +65,7 @@ pub struct AccessControl {
     mode: AccessMode,
     super_users: HashSet<Principal>,
     admin: Option<(Principal, SecretHash)>,
-    oidc: Option<Arc<Provider>>,
+    oidc: Option<Arc<Providers>>,
     metadata: Arc<MetadataStore>,
     clock: Arc<ClusterClock>,
     /// The metadata version of the last change of rules, roles or tokens.
@@ -112,9 +124,19 @@ impl AccessControl {
         self.super_users.contains(principal)
     }
 
-    /// Decides about a principal that is not a super user.
-    pub fn decide(&self, principal: &str, operation: Operation, resource: Resource<'_>) -> Decision {
-        self.metadata.image().access().decide(principal, operation, resource)
+    /// Whether the principal is a super user, or becomes one as soon as an administrator's token is set.
+    pub fn is_reserved(&self, principal: &Principal) -> bool {
+        self.is_super_user(principal) || principal.as_str().strip_prefix("user:") == Some(ADMIN)
+    }
+
+    /// The secret that binds producer ids to their owners. `None` if ids have no owners.
+    pub fn owners_key(&self) -> Option<[u8; 16]> {
+        self.metadata.image().owners_key().copied().filter(|_| self.is_on())
+    }
+
+    /// Whether all servers understand roles of identity providers, and names with spaces.
+    pub fn knows_foreign_names(&self) -> bool {
+        self.metadata.image().feature_level() >= OWNERS_LEVEL
     }
 
     /// Calls `look` with the current rules, roles and tokens. It should be quick.
@@ -158,22 +180,32 @@ impl AccessControl {
         }
         let address = extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
         let address = address.map(|address| address.ip());
-        let credential = match self.credential(headers, extensions).await {
-            Ok(Some(credential)) => Some(credential),
-            outcome => {
-                let error = outcome.err().unwrap_or_else(|| {
+        let credential = self.credential(headers, extensions).await;
+        let credential =
+            match credential.and_then(|shown| shown.map(|shown| self.check_level(shown)).transpose()) {
+                Ok(Some(credential)) => Some(credential),
+                outcome => {
+                    let error = outcome.err().unwrap_or_else(|| {
                     let message =
                         "this cluster needs a credential: send the header \"authorization: Bearer TOKEN\"";
                     ApiError::new(ErrorCode::Unauthenticated, message)
                 });
-                self.audit.refused_credential(address, &error);
-                if self.refuses() {
-                    return Err(error);
+                    self.audit.refused_credential(address, &error);
+                    if self.refuses() {
+                        return Err(error);
+                    }
+                    None
                 }
-                None
-            }
-        };
+            };
         Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, uri.clone()))))
+    }
+
+    fn check_level(&self, shown: Credential) -> Result<Credential, ApiError> {
+        if (shown.principal.is_plain() && shown.roles.is_empty()) || self.knows_foreign_names() {
+            return Ok(shown);
+        }
+        let message = "groups as roles, long names and names with spaces need a newer feature level: thalweg cluster features upgrade";
+        Err(ApiError::new(ErrorCode::Unauthenticated, message))
     }
 
     /// What the caller shows. A certificate counts only without a token.
@@ -185,7 +217,10 @@ impl AccessControl {
         let refused = |why: &str| ApiError::new(ErrorCode::Unauthenticated, why);
         let mut values = headers.get_all(AUTHORIZATION).iter();
         let Some(value) = values.next() else {
-            return extensions.get::<PeerName>().map_or(Ok(None), |peer| self.certificate(peer));
+            if let Some(RefusedCertificate(why)) = extensions.get() {
+                return Err(refused(why));
+            }
+            return extensions.get::<PeerName>().map(|peer| self.certificate(peer)).transpose();
         };
         if values.next().is_some() {
             return Err(refused("the call has more than one authorization header"));
@@ -196,7 +231,7 @@ impl AccessControl {
         if let Some((admin, secret)) = &self.admin
             && secret.is(&hash.bytes())
         {
-            return Ok(Some(Credential { principal: admin.clone(), token: None, expires: None }));
+            return Ok(Some(Credential::new(admin.clone(), None)));
         }
         if let Some(provider) = &self.oidc
             && token_id(presented).is_none()
@@ -207,7 +242,13 @@ impl AccessControl {
             })?;
             let principal =
                 Principal::oidc(&identity.subject).map_err(|error| refused(&error.to_string()))?;
-            let credential = Credential { principal, token: None, expires: Some(at(identity.expires_at)) };
+            // No rule can name a group that is no valid role.
+            let roles = identity.groups.iter().filter_map(|group| Principal::role(group).ok()).collect();
+            let credential = Credential {
+                roles,
+                foreign_id: identity.id,
+                ..Credential::new(principal, Some(at(identity.expires_at)))
+            };
             if credential.has_expired(self) {
                 return Err(refused("the token is not valid: it has expired"));
             }
@@ -215,25 +256,35 @@ impl AccessControl {
         }
         let token = self.valid_token(presented, hash).await.ok_or_else(|| {
             match self.with_image(AccessImage::restoring) {
-                Some(_) => refused(&format!("the token is not valid now: {BEING_RESTORED}")),
+                // Running clients wait for the end of the restore.
+                Some(_) => ApiError::new(ErrorCode::AccessChanged, BEING_RESTORED),
+                None if presented.starts_with("eyJ") => {
+                    refused("the token is not valid: it comes from an identity provider, and the broker has no --oidc-issuer")
+                }
                 None => refused("the token is not valid: it is unknown, revoked or expired"),
             }
         })?;
         let (principal, expires) = (token.principal.clone(), token.expires);
-        Ok(Some(Credential { principal, token: Some(token), expires }))
+        Ok(Some(Credential { token: Some(token), ..Credential::new(principal, expires) }))
     }
 
-    /// The credential of a client's certificate; `None` if its name cannot be a principal.
-    fn certificate(&self, peer: &PeerName) -> Result<Option<Credential>, ApiError> {
-        let Ok(principal) = peer.principal.parse::<Principal>() else { return Ok(None) };
+    /// The credential of a client's certificate.
+    fn certificate(&self, peer: &PeerName) -> Result<Credential, ApiError> {
+        let unusable = |error| {
+            ApiError::new(
+                ErrorCode::Unauthenticated,
+                format!("the name in the certificate cannot be used: {error}"),
+            )
+        };
+        let principal = peer.principal.parse::<Principal>().map_err(unusable)?;
         let expires = peer.not_after.map(|not_after| at(not_after.as_secs()));
-        let credential = Credential { principal, token: None, expires };
+        let credential = Credential::new(principal, expires);
         if credential.has_expired(self) {
             // The server closes the connection, and the client may show a new certificate on its next one.
             let message = "the client's certificate has expired; connect again with a new one";
             return Err(ApiError::new(ErrorCode::AccessChanged, message));
         }
-        Ok(Some(credential))
+        Ok(credential)
     }
 
     /// The token of this cluster that a caller presents, if it is valid. A wrong secret takes as long as an

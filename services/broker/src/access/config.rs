@@ -4,8 +4,10 @@ use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
+use thalweg_core::BrokerId;
 use thalweg_core::access::Principal;
-use thalweg_oidc::Provider;
+use thalweg_core::metadata::MetadataImage;
+use thalweg_oidc::Providers;
 
 /// Which calls the port for clients accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,7 +32,24 @@ pub struct AccessConfig {
     /// metadata.
     pub admin_token: Option<SecretHash>,
     /// Whose tokens are accepted too, such as those of Kubernetes.
-    pub oidc: Option<Arc<Provider>>,
+    pub oidc: Option<Arc<Providers>>,
+    /// Whether the broker starts although other brokers were last registered with a stricter mode. For brokers that
+    /// always start together.
+    pub ignores_other_brokers: bool,
+}
+
+impl AccessConfig {
+    /// A broker that requires access control, if this broker would be a way around it. A registered broker may
+    /// change to [`AccessMode::Permissive`], because that is the first step to turn access control off.
+    pub(crate) fn stricter_broker(&self, me: BrokerId, image: &MetadataImage) -> Option<BrokerId> {
+        let is_open = match self.mode {
+            AccessMode::Off => true,
+            AccessMode::Permissive => image.broker(me).is_none(),
+            AccessMode::Required => false,
+        };
+        let stricter = image.brokers().find(|broker| broker.id != me && broker.requires_access);
+        stricter.filter(|_| is_open && !self.ignores_other_brokers).map(|broker| broker.id)
+    }
 }
 
 /// The SHA-256 hash of a token.

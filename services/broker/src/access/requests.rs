@@ -5,9 +5,9 @@
 
 use super::Access;
 use thalweg_core::access::Operation::{
-    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
-use thalweg_core::access::{Operation, Resource};
+use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS};
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
 
@@ -66,13 +66,33 @@ macro_rules! on_the_cluster {
 }
 
 on_the_cluster! {
-    Alter, true: ElectLeadersRequest, DrainBrokerRequest, UnregisterBrokerRequest,
-        UnregisterCoordinatorRequest, AddVoterRequest, RemoveVoterRequest, RestoreSetAsideRequest,
-        DeleteSetAsideRequest, CreateTokenRequest, DeleteTokenRequest, CreateUserRequest, SetPasswordRequest,
-        DeleteUserRequest, AddAccessRulesRequest, RemoveAccessRulesRequest, AlterRolesRequest, SetQuotaRequest;
+    Operate, true: ElectLeadersRequest, DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest;
+    Alter, true: AddVoterRequest, RemoveVoterRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
         ListRolesRequest, ListQuotasRequest;
+}
+
+/// The requests that change who may do what. Their handler also compares the change with the caller's own rights.
+macro_rules! of_managers {
+    ($($request:ident),+) => {
+        $(
+            impl CheckedRequest for v1::$request {
+                fn is_change(&self) -> bool {
+                    true
+                }
+
+                fn check(&self, access: &Access) -> Result<(), ApiError> {
+                    access.check_manager()
+                }
+            }
+        )+
+    };
+}
+
+of_managers! {
+    CreateTokenRequest, DeleteTokenRequest, CreateUserRequest, SetPasswordRequest, DeleteUserRequest,
+    AddAccessRulesRequest, RemoveAccessRulesRequest, AlterRolesRequest, SetQuotaRequest
 }
 
 /// The requests of everyone who has authenticated. Their answers contain only what the caller may see.
@@ -123,8 +143,18 @@ by_name! {
         topic => access.check(DescribeConfigs, Resource::topic(topic)),
     };
     AlterConfigsRequest, !self.validate_only, |self, access| access.check(AlterConfigs, Resource::topic(&self.topic));
-    ReassignPartitionsRequest, !self.validate_only, |self, access| access.check(Alter, Resource::CLUSTER);
-    UpgradeFeaturesRequest, !self.validate_only, |self, access| access.check(Alter, Resource::CLUSTER);
+    ReassignPartitionsRequest, !self.validate_only, |self, access| access.check(Operate, Resource::CLUSTER);
+    UpgradeFeaturesRequest, !self.validate_only, |self, access| access.check(Operate, Resource::CLUSTER);
+    DeleteSetAsideRequest, true, |self, access| set_aside(access, &self.topics);
+    RestoreSetAsideRequest, true, |self, access| {
+        set_aside(access, &self.topics)?;
+        match self.new_name.as_str() {
+            "" => Ok(()),
+            // Other rules apply to the new name, and the old one may be given as an id.
+            _ if access.reader().is_none() => Ok(()),
+            _ => access.check_super_user("restore a topic under another name"),
+        }
+    };
     DeleteRecordsRequest, true, |self, access| {
         topics(access, Delete, self.partitions.iter().map(|partition| &partition.topic))
     };
@@ -198,6 +228,14 @@ by_name! {
         Some(Command::Commit(commit)) => topics(access, Read, commit.offsets.iter().map(|offset| &offset.topic)),
         _ => Ok(()),
     };
+}
+
+fn set_aside(access: &Access, names: &[String]) -> Result<(), ApiError> {
+    access.check(Alter, Resource::CLUSTER)?;
+    match names.iter().any(|name| name == SET_ASIDE_ACCESS) {
+        true => access.check_super_user("restore or give up users, tokens, rules, roles and quotas"),
+        false => Ok(()),
+    }
 }
 
 fn member(access: &Access, options: Option<&v1::MemberOptions>) -> Result<(), ApiError> {

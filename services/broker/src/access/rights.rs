@@ -2,19 +2,22 @@
 
 use super::audit::{EndedChange, Origin};
 use super::authenticate::{AccessControl, Credential};
+use super::owners::{is_owner, producer_of};
 use super::quota::{Throttle, Use};
 use super::request_text::{AnyRequest, describe};
 use http::{Extensions, Uri};
 use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{
-    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, Operation, Principal, Resource, ResourceType, TokenId,
+    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, Operation, Principal, Reader, Resource, ResourceType,
+    TokenId,
 };
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
 use thalweg_proto::{ApiError, v1};
 use tonic::Code;
 
@@ -40,6 +43,8 @@ pub struct Limited {
     /// Its path names the method.
     uri: Uri,
     used: Mutex<UsedRights>,
+    /// The last producer id that was found to be the caller's.
+    own_producer_id: AtomicI64,
 }
 
 /// The rights that a call has used. They must exist as long as the call.
@@ -65,8 +70,50 @@ impl Access {
     pub fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
         match self {
             Access::Unlimited => Ok(()),
-            Access::Limited(limited) => limited.check(operation, resource),
+            Access::Limited(limited) => limited.check(operation, resource, limited.control.refuses()),
         }
+    }
+
+    /// Checks that the caller may manage access. Unlike other rights, this one is also enforced in the permissive
+    /// mode, because what is made there stays valid.
+    pub fn check_manager(&self) -> Result<(), ApiError> {
+        match self {
+            Access::Unlimited => Ok(()),
+            Access::Limited(limited) => limited.check(Operation::Alter, Resource::CLUSTER, true),
+        }
+    }
+
+    /// Checks that the caller is a super user, also in the permissive mode. `what` follows the words "a super user may".
+    pub fn check_super_user(&self, what: &str) -> Result<(), ApiError> {
+        match self.limited_caller() {
+            None => self.check_manager(),
+            Some(_) => Err(self.deny(format!("only a super user may {what}"))),
+        }
+    }
+
+    /// Refuses a call for another reason than a single missing right, and notes that in the audit log.
+    pub fn deny(&self, message: String) -> ApiError {
+        if let Access::Limited(limited) = self {
+            limited
+                .control
+                .audit()
+                .denied(limited.origin(), Operation::Alter, Resource::CLUSTER, || message.clone());
+        }
+        ApiError::new(ErrorCode::PermissionDenied, message)
+    }
+
+    /// The caller with all its roles. `None` if it is unknown or a super user.
+    pub fn limited_caller(&self) -> Option<Reader> {
+        let Access::Limited(limited) = self else { return None };
+        let Credential { principal, roles, .. } =
+            limited.credential.as_ref().filter(|_| !limited.is_super_user)?;
+        Some(Reader { principal: principal.clone(), roles: roles.clone(), is_super_user: false })
+    }
+
+    /// Whether the caller may write with this producer id outside of transactions.
+    pub fn may_use(&self, id: ProducerId) -> bool {
+        let Access::Limited(limited) = self else { return true };
+        !limited.control.refuses() || limited.owns(id)
     }
 
     /// Whether the caller may do this. For answers that leave out what the caller may not see.
@@ -85,23 +132,35 @@ impl Access {
 
     /// Checks the rights for a write.
     pub fn check_produce(&self, request: &v1::ProduceRequest) -> Result<(), ApiError> {
-        if matches!(self, Access::Unlimited) {
-            return Ok(());
-        }
+        let Access::Limited(limited) = self else { return Ok(()) };
         self.check(Operation::Write, Resource::topic(&request.topic))?;
         match request.transactional_id.as_str() {
-            "" => Ok(()),
+            "" => limited.check_producer(producer_of(request), &request.topic),
+            // The leader checks that the producer id is that of the transactional id.
             id => self.check(Operation::Write, Resource::transactional_id(id)),
         }
     }
 
-    /// The principal whose rights limit the topics of a group member. `None`: the member may read all topics.
-    pub fn reader(&self) -> Option<&Principal> {
+    /// The caller as a coordinator must know it. `None`: it may read all topics, and speak for all members.
+    pub fn reader(&self) -> Option<Reader> {
+        let Access::Limited(limited) = self else { return None };
+        let (control, is_super_user) = (&limited.control, limited.is_super_user);
+        let shown = limited.credential.as_ref().filter(|_| control.refuses())?;
+        if is_super_user && !control.knows_foreign_names() {
+            return None;
+        }
+        // The group stores the roles, and a person can have hundreds.
+        let matter =
+            |role: &&Principal| control.with_image(|image| image.rules().concern_topics(role.as_str()));
+        let roles = shown.roles.iter().filter(matter).cloned().collect();
+        Some(Reader { principal: shown.principal.clone(), roles, is_super_user })
+    }
+
+    /// The roles that the caller's identity provider gives it.
+    pub fn foreign_roles(&self) -> &[Principal] {
         match self {
-            Access::Limited(limited) if limited.control.refuses() && !limited.is_super_user => {
-                limited.principal()
-            }
-            _ => None,
+            Access::Limited(limited) => limited.credential.as_ref().map_or(&[], |shown| &shown.roles),
+            Access::Unlimited => &[],
         }
     }
 
@@ -195,7 +254,7 @@ impl Drop for Change {
         let is_refused = code.is_some_and(|code| REFUSALS.contains(&code));
         let rights = caller.explain_used();
         let change = EndedChange { method, request, outcome: &outcome, is_refused, rights: &rights };
-        caller.control.audit().changed(caller.principal(), caller.address, &change);
+        caller.control.audit().changed(caller.origin(), &change);
     }
 }
 
@@ -234,7 +293,15 @@ impl Limited {
         let version = control.with_image(AccessImage::version);
         let used = UsedRights { version, rights: HashMap::new(), len: 0 };
         let is_super_user = credential.as_ref().is_some_and(|shown| control.is_super_user(&shown.principal));
-        Limited { control, credential, is_super_user, address, uri, used: Mutex::new(used) }
+        Limited {
+            control,
+            credential,
+            is_super_user,
+            address,
+            uri,
+            used: Mutex::new(used),
+            own_producer_id: AtomicI64::new(-1),
+        }
     }
 
     fn principal(&self) -> Option<&Principal> {
@@ -242,7 +309,35 @@ impl Limited {
     }
 
     fn origin(&self) -> Origin<'_> {
-        Origin { principal: self.principal(), address: self.address, path: self.uri.path() }
+        let token = self.credential.as_ref().map_or("", Credential::id);
+        Origin { principal: self.principal(), token, address: self.address, path: self.uri.path() }
+    }
+
+    /// Whether the producer id is the caller's, or has no owner.
+    fn owns(&self, id: ProducerId) -> bool {
+        if !id.has_owner() || self.is_super_user || self.own_producer_id.load(Ordering::Relaxed) == id.get() {
+            return true;
+        }
+        let Some(key) = self.control.owners_key() else { return true };
+        let is_own = self.principal().is_some_and(|caller| is_owner(&key, caller, id));
+        if is_own {
+            self.own_producer_id.store(id.get(), Ordering::Relaxed);
+        }
+        is_own
+    }
+
+    fn check_producer(&self, id: ProducerId, topic: &str) -> Result<(), ApiError> {
+        if self.owns(id) {
+            return Ok(());
+        }
+        let why = || format!("the producer id {id} belongs to another principal or to a transactional id");
+        self.control.audit().denied(self.origin(), Operation::Write, Resource::topic(topic), why);
+        // With this code, a producer that has become another principal gets a new id.
+        let error = ApiError::new(
+            ErrorCode::UnknownProducerId,
+            format!("{}; get a new one with InitProducer", why()),
+        );
+        if self.control.refuses() { Err(error) } else { Ok(()) }
     }
 
     fn used(&self) -> std::sync::MutexGuard<'_, UsedRights> {
@@ -272,10 +367,10 @@ impl Limited {
 
     /// The rule that allows or denies this, for the audit log.
     fn rule(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> String {
-        let decision = match self.principal() {
+        let decision = match &self.credential {
             None => return "the caller has no credential".to_owned(),
             Some(_) if self.is_super_user => return SUPER_USER.to_owned(),
-            Some(principal) => image.decide(principal.as_str(), operation, resource),
+            Some(shown) => image.decide_with(&shown.principal, &shown.roles, operation, resource),
         };
         match decision {
             Decision::Allowed(rule) | Decision::Denied(Some(rule)) => rule.to_string(),
@@ -283,7 +378,7 @@ impl Limited {
         }
     }
 
-    fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
+    fn check(&self, operation: Operation, resource: Resource<'_>, refuses: bool) -> Result<(), ApiError> {
         // Locked before the rules are read: otherwise `recheck` could see newer rules in between, and a right
         // of the older ones would count as checked with them.
         let mut used = self.used();
@@ -308,7 +403,7 @@ impl Limited {
                 ErrorCode::AccessChanged => audit.refused_credential(self.address, &error),
                 _ => {}
             }
-            if self.control.refuses() { Err(error) } else { Ok(()) }
+            if refuses { Err(error) } else { Ok(()) }
         })
     }
 
@@ -328,11 +423,11 @@ impl Limited {
             let message = format!("{who} has no right to {operation} on {resource}");
             Some(ApiError::new(ErrorCode::PermissionDenied, message))
         };
-        match self.principal() {
+        match &self.credential {
             None => denied(&"a caller without a credential"),
-            Some(principal) => match image.decide(principal.as_str(), operation, resource) {
+            Some(shown) => match image.decide_with(&shown.principal, &shown.roles, operation, resource) {
                 Decision::Allowed(_) => None,
-                Decision::Denied(_) => denied(principal),
+                Decision::Denied(_) => denied(&shown.principal),
             },
         }
     }

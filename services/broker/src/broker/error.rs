@@ -31,6 +31,12 @@ pub enum StartError {
         /// How long the broker waited.
         within: Duration,
     },
+    /// This broker would let clients around the access control of the others.
+    #[error(
+        "broker {0} requires access control, so this broker needs --access-control required too; to turn access control off, \
+         first restart all brokers with --access-control permissive"
+    )]
+    AccessControlRequired(thalweg_core::BrokerId),
     /// The controllers belong to another cluster than the configured one.
     #[error("the controllers are of cluster {found}, the configuration says {wanted}")]
     OtherCluster {
@@ -100,6 +106,7 @@ impl StartError {
             StartError::Config(_) | StartError::Bind(_) | StartError::Address(_) => ErrorCode::InvalidRequest,
             StartError::NoMetadata { .. } | StartError::OtherHistory => ErrorCode::ControllerNotAvailable,
             StartError::OtherCluster { .. } => ErrorCode::InconsistentClusterId,
+            StartError::AccessControlRequired(_) => ErrorCode::PolicyViolation,
             StartError::UnsupportedLevel(_) => ErrorCode::IncompatibleFeatureLevel,
             StartError::Open(error) => error.code(),
             StartError::Register(RegisterError(ApiError { code, .. })) => *code,

@@ -21,7 +21,9 @@ use crate::node::Node;
 use crate::produce::fence::SeenLeases;
 use crate::producer_ids::ProducerIds;
 use crate::transaction::marker_counts::MarkerCounts;
+use crate::transaction::producers::TransactionalProducers;
 use crate::unreachable_brokers;
+use crate::warnings::{self, OtherCertificates};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use thalweg_client::controllers::{ClusterClock, watch_metadata};
@@ -78,6 +80,9 @@ async fn start_with(
     let cluster_id = image.cluster_id().cloned().ok_or_else(no_metadata)?;
     if let Some(wanted) = config.cluster_id.as_ref().filter(|wanted| **wanted != cluster_id) {
         return Err(StartError::OtherCluster { found: cluster_id, wanted: wanted.clone() });
+    }
+    if let Some(stricter) = config.access.stricter_broker(config.node_id, &image) {
+        return Err(StartError::AccessControlRequired(stricter));
     }
 
     let (logs, known) = tokio::select! {
@@ -137,6 +142,7 @@ async fn join_cluster(
         log_directory_ids: logs.dir_states().iter().map(|dir| dir.id.to_string()).collect(),
         clean_shutdown_epoch: logs.clean_shutdown_epoch(),
         damaged: logs.is_damaged(),
+        requires_access: config.access.mode == AccessMode::Required,
     };
     let within = deadline.saturating_duration_since(Instant::now());
     let registered = tokio::select! {
@@ -258,6 +264,8 @@ fn new_node(
         leases: SeenLeases::default(),
         marker_counts: MarkerCounts::default(),
         producer_ids: ProducerIds::new(),
+        transactional_producers: TransactionalProducers::default(),
+        other_certificates: OtherCertificates::default(),
         controller,
         engine: Arc::new(engine),
         config,
@@ -327,6 +335,7 @@ fn spawn_tasks(
     supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(node)));
     supervisor.spawn_critical("open-transactions", crate::transaction::outcomes::watch(Arc::clone(node)));
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&node.engine)));
+    supervisor.spawn_critical("certificates", warnings::watch_certificates(Arc::clone(node)));
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(node)));
 }
 

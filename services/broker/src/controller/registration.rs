@@ -29,6 +29,8 @@ pub struct BrokerIdentity {
     pub clean_shutdown_epoch: Option<BrokerEpoch>,
     /// Whether a disk lost records that were flushed.
     pub damaged: bool,
+    /// Whether the broker refuses clients without a credential and rights.
+    pub requires_access: bool,
 }
 
 /// What to do if another process has the broker's id.
@@ -92,6 +94,7 @@ impl BrokerIdentity {
             clean_shutdown_epoch: self.clean_shutdown_epoch.map(BrokerEpoch::get),
             damaged: self.damaged,
             feature_levels: Some(internal::FeatureLevels::SUPPORTED),
+            requires_access: self.requires_access,
         }
     }
 }

@@ -77,6 +77,7 @@ pub async fn send(node: &Node, saved: &MetadataImage, within: Duration) -> Resul
             index,
             is_last: parts.peek().is_none(),
             changes: changes.iter().map(change_to_proto).collect(),
+            owners_key: saved.owners_key().map(|key| key.to_vec().into()).unwrap_or_default(),
         };
         let request = internal::ReportDataRequest {
             broker_id: node.config.node_id.get(),

@@ -223,7 +223,7 @@ pub async fn attempt(
 
 async fn ask_once(node: &Node, caller: &Caller, subject: Subject<'_>, call: Call, until: Instant) -> Outcome {
     let (shard, coordinator) = coordinator_of(node, subject).map_err(Failure::NotSent)?;
-    let (client_host, reader) = (Arc::clone(&caller.host), caller.access.reader().cloned());
+    let (client_host, reader) = (Arc::clone(&caller.host), caller.access.reader());
     let tracing = node.engine.replicas.tracing();
     let is_traced = matches!(call, Call::EndTransaction(_)) && tracing.propagates();
     let trace_context = if is_traced { trace::current(tracing).as_ref().map(to_wire) } else { None };

@@ -22,7 +22,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use thalweg_client::controllers::was_not_sent;
-use thalweg_core::access::Principal;
+use thalweg_core::access::Reader;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{CoordinatorEpoch, CoordinatorId, ErrorCode, MetadataVersion, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
@@ -92,7 +92,7 @@ pub struct QueuedCall {
     /// The client's address.
     pub client_host: Arc<str>,
     /// See [`Caller::reader`](super::Caller::reader).
-    pub reader: Option<Principal>,
+    pub reader: Option<Reader>,
     /// When the caller gives up.
     pub until: Instant,
     /// The call.
@@ -268,7 +268,9 @@ impl Exchange {
         self.waiting.push_back(internal::GroupCall {
             id,
             client_host,
-            reader: reader.map(String::from).unwrap_or_default(),
+            reader_roles: reader.iter().flat_map(|reader| &reader.roles).map(ToString::to_string).collect(),
+            reader_is_super_user: reader.as_ref().is_some_and(|reader| reader.is_super_user),
+            reader: reader.map(|reader| reader.principal.into()).unwrap_or_default(),
             within_ms: 0,
             call: Some(call),
             trace_context,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use thalweg_client::controllers::MetadataStore;
-use thalweg_core::access::Principal;
+use thalweg_core::access::Reader;
 use thalweg_core::backoff::doubled;
 use thalweg_core::{CoordinatorId, ErrorCode, TopicPartition};
 use thalweg_proto::internal::v1::group_call::Call;
@@ -78,7 +78,7 @@ pub struct Attempt {
     /// The client's address.
     pub client_host: Arc<str>,
     /// See [`Caller::reader`](super::Caller::reader).
-    pub reader: Option<Principal>,
+    pub reader: Option<Reader>,
     /// When the caller gives up.
     pub until: Instant,
     /// The call.

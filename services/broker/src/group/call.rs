@@ -85,10 +85,25 @@ pub async fn fetch_offsets(
     group: &GroupId,
     request: v1::FetchOffsetsRequest,
 ) -> Result<(v1::FetchOffsetsResponse, Charge), ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::FetchOffsets(request), Repeat::Safe).await? {
+    match ask(node, caller, Subject::Group(group), Call::FetchOffsets(request), Repeat::Safe)
+        .await
+        .map_err(|error| without_topic(caller, error))?
+    {
         (Reply::FetchOffsets(answer), charge) => Ok((answer, charge)),
         _ => Err(unexpected_reply()),
     }
+}
+
+/// Removes the name of a topic from an error, unless the caller may see all topics.
+fn without_topic(caller: &Caller, error: ApiError) -> ApiError {
+    let is_limited = caller.access.reader().is_some_and(|reader| !reader.is_super_user);
+    if error.code != thalweg_core::ErrorCode::UnstableOffsets || !is_limited {
+        return error;
+    }
+    ApiError::new(
+        error.code,
+        "an offset of the group is part of a transaction that is still open; retry later",
+    )
 }
 
 /// Describes one group. Keep the charge as long as the answer.
@@ -134,7 +149,10 @@ pub async fn delete_offsets(
     group: &GroupId,
     request: v1::DeleteOffsetsRequest,
 ) -> Result<v1::DeleteOffsetsResponse, ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::DeleteOffsets(request), Repeat::Never).await? {
+    match ask(node, caller, Subject::Group(group), Call::DeleteOffsets(request), Repeat::Never)
+        .await
+        .map_err(|error| without_topic(caller, error))?
+    {
         (Reply::DeleteOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, PatternType, Principal, Resource, ResourceType,
-    RoleMember, Token, TokenId, User, token_text,
+    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Overreach, PatternType,
+    Principal, Resource, ResourceType, RoleMember, Token, TokenId, User, token_text,
 };
 use thalweg_partition::errors;
 use thalweg_proto::access::{
@@ -38,6 +38,11 @@ pub async fn change(node: &Node, changes: &[AccessChange], until: Instant) -> Re
         () = tokio::time::sleep_until(until) => false,
         () = node.engine.shutdown.triggered() => return Err(errors::shutting_down()),
     };
+    for change in changes {
+        if let AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) = change {
+            node.access.audit().created(token);
+        }
+    }
     if applied {
         return Ok(());
     }
@@ -46,7 +51,39 @@ pub async fn change(node: &Node, changes: &[AccessChange], until: Instant) -> Re
 }
 
 impl AccessHandler {
-    async fn change(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
+    /// The caller of a change, and when the change must give up.
+    fn begin<T>(&self, request: &Request<T>) -> (Access, Instant) {
+        (Access::of(request.extensions()), self.0.until(deadline(request)))
+    }
+
+    /// Checks that the changes concern only rights that the caller has.
+    async fn check_reach(&self, access: &Access, changes: &[AccessChange]) -> Result<(), ApiError> {
+        let Some(caller) = access.limited_caller() else { return Ok(()) };
+        // Older metadata could lack a token or a right that the changes concern.
+        if !self.0.wait_for_current_metadata().await {
+            let message = "the controllers do not confirm this broker's access rules; try again";
+            return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+        }
+        let checked =
+            self.image().check_reach(&caller, changes, |principal| self.0.access.is_reserved(principal));
+        checked.map_err(|overreach| {
+            access.deny(match overreach {
+                Overreach::SuperUser(user) => {
+                    format!("only a super user may make changes for {user}")
+                }
+                Overreach::Right(rule) => format!(
+                    "the change concerns a right that the caller does not have; it would need: {rule}"
+                ),
+            })
+        })
+    }
+
+    async fn change(
+        &self,
+        changes: &[AccessChange],
+        (access, until): (Access, Instant),
+    ) -> Result<(), ApiError> {
+        self.check_reach(&access, changes).await?;
         change(&self.0, changes, until).await
     }
 
@@ -100,7 +137,7 @@ impl AccessHandler {
         &self,
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let v1::CreateTokenRequest { principal: owner, label, lifetime_ms } = request.into_inner();
         let owner = principal(&owner, "principal")?;
         if lifetime_ms.is_some_and(|lifetime| lifetime == 0 || lifetime > MAX_LIFETIME_MILLIS) {
@@ -113,7 +150,7 @@ impl AccessHandler {
         let token =
             Token { id, principal: owner, hash: SecretHash::of(&text).bytes(), label, created, expires };
         let description = Some(token_to_proto(&token));
-        self.change(&[AccessChange::AddToken(token)], until).await?;
+        self.change(&[AccessChange::AddToken(token)], call).await?;
         Ok(Response::new(v1::CreateTokenResponse { token: text, description }))
     }
 
@@ -137,9 +174,9 @@ impl AccessHandler {
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let id = token_id(&request.get_ref().id)?;
-        self.change(&[AccessChange::RemoveToken(id)], until).await?;
+        self.change(&[AccessChange::RemoveToken(id)], call).await?;
         Ok(Response::new(v1::DeleteTokenResponse {}))
     }
 
@@ -147,11 +184,13 @@ impl AccessHandler {
         &self,
         request: Request<v1::CreateUserRequest>,
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let v1::CreateUserRequest { principal, password } = request.into_inner();
         let user = self.hashed(&principal, password.clone()).await?;
-        let name = user.principal.clone();
-        if let Err(error) = self.change(&[AccessChange::AddUser(user)], until).await
+        let (name, changes, (access, until)) = (user.principal.clone(), [AccessChange::AddUser(user)], call);
+        // This comes first, so that a refused caller does not learn whether it has guessed the password.
+        self.check_reach(&access, &changes).await?;
+        if let Err(error) = change(&self.0, &changes, until).await
             && !self.has_password(&name, password).await
         {
             return Err(error.into());
@@ -177,10 +216,10 @@ impl AccessHandler {
         &self,
         request: Request<v1::SetPasswordRequest>,
     ) -> Result<Response<v1::SetPasswordResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let v1::SetPasswordRequest { principal, password } = request.into_inner();
         let user = self.hashed(&principal, password).await?;
-        self.change(&[AccessChange::SetPassword(user)], until).await?;
+        self.change(&[AccessChange::SetPassword(user)], call).await?;
         Ok(Response::new(v1::SetPasswordResponse {}))
     }
 
@@ -188,9 +227,9 @@ impl AccessHandler {
         &self,
         request: Request<v1::DeleteUserRequest>,
     ) -> Result<Response<v1::DeleteUserResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let user = principal(&request.get_ref().principal, "principal")?;
-        self.change(&[AccessChange::RemoveUser(user)], until).await?;
+        self.change(&[AccessChange::RemoveUser(user)], call).await?;
         Ok(Response::new(v1::DeleteUserResponse {}))
     }
 
@@ -198,10 +237,10 @@ impl AccessHandler {
         &self,
         request: Request<v1::AddAccessRulesRequest>,
     ) -> Result<Response<v1::AddAccessRulesResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let rules = rules(request.into_inner().rules)?;
         let changes: Vec<_> = rules.into_iter().map(AccessChange::AddRule).collect();
-        self.change(&changes, until).await?;
+        self.change(&changes, call).await?;
         Ok(Response::new(v1::AddAccessRulesResponse {}))
     }
 
@@ -209,12 +248,12 @@ impl AccessHandler {
         &self,
         request: Request<v1::RemoveAccessRulesRequest>,
     ) -> Result<Response<v1::RemoveAccessRulesResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let rules = rules(request.into_inner().rules)?;
         let image = self.image();
         let removed = rules.iter().filter(|rule| image.rules().contains(rule)).map(rule_to_proto).collect();
         let changes: Vec<_> = rules.into_iter().map(AccessChange::RemoveRule).collect();
-        self.change(&changes, until).await?;
+        self.change(&changes, call).await?;
         Ok(Response::new(v1::RemoveAccessRulesResponse { removed }))
     }
 
@@ -244,14 +283,14 @@ impl AccessHandler {
         &self,
         request: Request<v1::AlterRolesRequest>,
     ) -> Result<Response<v1::AlterRolesResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let v1::AlterRolesRequest { add, remove } = request.into_inner();
         check_count(add.len() + remove.len(), "add")?;
         let add = add.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::AddMember));
         let remove =
             remove.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::RemoveMember));
         let changes = add.chain(remove).collect::<Result<Vec<_>, _>>()?;
-        self.change(&changes, until).await?;
+        self.change(&changes, call).await?;
         Ok(Response::new(v1::AlterRolesResponse {}))
     }
 
@@ -273,9 +312,9 @@ impl AccessHandler {
         &self,
         request: Request<v1::SetQuotaRequest>,
     ) -> Result<Response<v1::SetQuotaResponse>, Status> {
-        let until = self.0.until(deadline(&request));
+        let call = self.begin(&request);
         let quota = request.into_inner().quota.ok_or_else(|| ApiError::invalid("quota", "missing"))?;
-        self.change(&[AccessChange::SetQuota(quota.try_into()?)], until).await?;
+        self.change(&[AccessChange::SetQuota(quota.try_into()?)], call).await?;
         Ok(Response::new(v1::SetQuotaResponse {}))
     }
 
@@ -304,7 +343,8 @@ impl AccessHandler {
             let answer = v1::CheckAccessResponse { allowed: true, rule: None, is_super_user: true };
             return Ok(Response::new(answer));
         }
-        let decision = self.0.access.decide(who.as_str(), operation, Resource { kind, name });
+        let roles = if access.principal() == Some(&who) { access.foreign_roles() } else { &[] };
+        let decision = self.image().decide_with(&who, roles, operation, Resource { kind, name });
         let allowed = decision.is_allowed();
         let rule = match decision {
             Decision::Allowed(rule) => Some(rule),
@@ -323,7 +363,8 @@ impl AccessHandler {
             return Ok(Response::new(v1::DescribeCallerResponse::default()));
         };
         let image = self.image();
-        let roles = image.roles_of(principal.as_str()).filter_map(Principal::role_name);
+        let roles =
+            image.roles_of(principal.as_str()).chain(access.foreign_roles()).filter_map(Principal::role_name);
         Ok(Response::new(v1::DescribeCallerResponse {
             principal: principal.to_string(),
             roles: roles.map(str::to_owned).collect(),
@@ -341,8 +382,7 @@ impl AccessHandler {
         let answer = Response::new(v1::LogoutResponse {});
         let Some(id) = access.token_id().filter(|id| is_open(id)) else { return Ok(answer) };
         let noted = access.begin_change("logout", request.get_ref());
-        let mut outcome = self
-            .change(&[AccessChange::RemoveToken(id.clone())], until)
+        let mut outcome = change(&self.0, &[AccessChange::RemoveToken(id.clone())], until)
             .await
             .map(drop)
             .map_err(Status::from);

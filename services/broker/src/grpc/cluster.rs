@@ -6,7 +6,9 @@ use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::problems;
 use crate::stopping::Stopping;
+use crate::warnings;
 use futures_util::{StreamExt, stream};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::metadata::MetadataImage;
@@ -42,8 +44,7 @@ impl Cluster {
         // Both calls can wait for processes that no longer run, so they run concurrently.
         let problems = problems(node, Instant::now() + within.min(PROBLEMS_TIMEOUT));
         let (quorum, problems) = tokio::join!(node.controller.describe_quorum(within), problems);
-        answer.problems = problems;
-        answer.security_warnings = node.config.security_warnings().into_iter().map(str::to_owned).collect();
+        (answer.problems, answer.security_warnings) = problems;
         match quorum {
             Ok(quorum) => {
                 answer.controllers = describe::controllers(&node.engine.metadata.image(), &quorum);
@@ -109,8 +110,8 @@ fn metadata(node: &Node, image: &MetadataImage, topics: &[String]) -> Result<v1:
     Ok(v1::MetadataResponse { maybe_outdated, ..describe::metadata(image, topics)? })
 }
 
-/// The problems of this broker and of the others that answer until `until`.
-async fn problems(node: &Arc<Node>, until: Instant) -> Vec<v1::Problem> {
+/// The problems and the security warnings of this broker and of the others that answer until `until`.
+async fn problems(node: &Arc<Node>, until: Instant) -> (Vec<v1::Problem>, Vec<String>) {
     let me = node.config.node_id;
     let image = node.engine.metadata.snapshot();
     let is_asked = |id: BrokerId| id != me && !node.engine.replicas.unreachable().contains(id);
@@ -123,7 +124,7 @@ async fn problems(node: &Arc<Node>, until: Instant) -> Vec<v1::Problem> {
             ReplicationServiceClient::new(channel).describe_problems(request).await
         };
         let asked = node.peers.call(id, until, internal::DescribeProblemsRequest {}, call);
-        async move { asked.await.map(|described| described.problems).unwrap_or_default() }
+        async move { asked.await.unwrap_or_default() }
     };
     let others: Vec<_> = stream::iter(others.collect::<Vec<_>>())
         .map(ask)
@@ -131,9 +132,14 @@ async fn problems(node: &Arc<Node>, until: Instant) -> Vec<v1::Problem> {
         .collect()
         .await;
     let mut problems = problems::to_proto(&node.engine.problems, me);
-    problems.extend(others.into_iter().flatten());
+    let mut warnings =
+        BTreeSet::from_iter(warnings::of_broker(node).into_iter().chain(warnings::of_other_servers(node)));
+    for other in others {
+        problems.extend(other.problems);
+        warnings.extend(other.security_warnings);
+    }
     problems.sort_by(|a, b| (a.broker_id, a.kind, &a.subject).cmp(&(b.broker_id, b.kind, &b.subject)));
-    problems
+    (problems, warnings.into_iter().collect())
 }
 
 fn broker(node: &Node) -> v1::DescribeBrokerResponse {

@@ -2,7 +2,7 @@
 
 use super::access::change;
 use super::deadline;
-use crate::access::{AccessControl, EndedChange, SecretHash, wrong_password};
+use crate::access::{AccessControl, EndedChange, Origin, SecretHash, wrong_password};
 use crate::node::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -138,7 +138,9 @@ impl Drop for NotedChange<'_> {
             is_refused: false,
             rights: "",
         };
-        self.access.audit().changed(Some(self.user), self.from, &change);
+        self.access
+            .audit()
+            .changed(Origin { principal: Some(self.user), token: "", address: self.from, path: "" }, &change);
     }
 }
 

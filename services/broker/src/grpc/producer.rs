@@ -76,10 +76,8 @@ impl Producer {
         let within = node.config.intervals.metadata_wait;
         let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
         let within = deadline(&request).map_or(within, |deadline| within.min(left(deadline)));
-        let answer = node
-            .producer_ids
-            .init(&node.controller, node.config.node_id, within, request.into_inner())
-            .await?;
+        let access = Access::of(request.extensions());
+        let answer = crate::producer_ids::init(node, &access, within, request.into_inner()).await?;
         Ok(Response::new(answer))
     }
 }

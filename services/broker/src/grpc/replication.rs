@@ -76,7 +76,8 @@ impl ReplicationService for ReplicationHandler {
         _: tonic::Request<internal::DescribeProblemsRequest>,
     ) -> Result<tonic::Response<internal::DescribeProblemsResponse>, Status> {
         let problems = problems::to_proto(&self.0.engine.problems, self.0.config.node_id);
-        Ok(tonic::Response::new(internal::DescribeProblemsResponse { problems }))
+        let security_warnings = crate::warnings::of_broker(&self.0);
+        Ok(tonic::Response::new(internal::DescribeProblemsResponse { problems, security_warnings }))
     }
 
     async fn read_replica(

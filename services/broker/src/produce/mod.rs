@@ -84,7 +84,8 @@ impl Appender {
         let topic = RequestedTopic { name: &request.topic, id: &request.topic_id };
         let partition = self.partition(node, topic, request.partition?).ok()?;
         let Transaction { producer_id, producer_epoch, .. } = transaction;
-        must_join(&partition, producer_id, producer_epoch).then_some(transaction)
+        (must_join(&partition, producer_id, producer_epoch) || is_unconfirmed(node, &transaction))
+            .then_some(transaction)
     }
 
     /// Checks and appends a request. A request for one partition succeeds or fails as a whole. A request for
@@ -101,6 +102,18 @@ impl Appender {
         (self.joined, self.caller) = (joined, caller);
         self.writer.check(&node.engine.metadata, &node.leases, &request)?;
         let terms = ProduceOptions::of(&request)?;
+        let is_checked = !joined && node.access.is_on();
+        if is_checked && transactional::transaction_of(&request).is_some_and(|of| is_unconfirmed(node, &of)) {
+            // The leadership has arrived since `must_join`, or is elsewhere.
+            self.partition(
+                node,
+                RequestedTopic { name: &request.topic, id: &request.topic_id },
+                request.partition.unwrap_or(-1),
+            )?;
+            let message =
+                "the coordinator has not confirmed the producer id of this transactional id yet; retry";
+            return Err(ApiError::new(ErrorCode::ConcurrentTransactions, message));
+        }
         let topic = RequestedTopic { name: &request.topic, id: &request.topic_id };
         match request.payload {
             Some(v1::produce_request::Payload::RecordBatch(bytes)) => {
@@ -223,6 +236,11 @@ impl Appender {
         }
         Ok(found)
     }
+}
+
+/// Whether the coordinator must confirm that the producer id is that of the transactional id.
+fn is_unconfirmed(node: &Node, transaction: &Transaction) -> bool {
+    node.access.is_on() && !node.transactional_producers.is_confirmed(transaction)
 }
 
 fn target(node: &Node, topic: &str) -> Result<Target, ApiError> {

@@ -155,5 +155,6 @@ pub async fn find_outcomes(
 /// A producer id that nobody uses.
 pub async fn fresh_producer_id(node: &Node, until: Instant) -> Result<ProducerId, ApiError> {
     let within = until.saturating_duration_since(Instant::now()).min(node.config.intervals.metadata_wait);
-    node.producer_ids.next(&node.controller, node.config.node_id, within).await
+    let id = node.producer_ids.next(&node.controller, node.config.node_id, within).await?;
+    Ok(node.access.owners_key().map_or(id, |key| crate::access::owned(&key, None, id)))
 }

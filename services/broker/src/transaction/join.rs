@@ -63,7 +63,11 @@ pub async fn join(
     };
     drop(image);
     let mut written = Vec::new();
-    if let Some(previous) = call::join(node, caller, &transaction.id, request).await? {
+    let previous = call::join(node, caller, &transaction.id, request).await?;
+    if node.access.is_on() {
+        node.transactional_producers.confirm(transaction);
+    }
+    if let Some(previous) = previous {
         for (index, (topic, partition)) in partitions.into_iter().enumerate() {
             if index % MARKERS_A_TURN == MARKERS_A_TURN - 1 {
                 tokio::task::yield_now().await;

@@ -21,6 +21,7 @@ pub mod offsets;
 mod open;
 pub mod outcomes;
 pub mod partition;
+pub mod producers;
 pub mod resolve;
 mod shards;
 

@@ -38,6 +38,7 @@ fn require_access_control(config: &mut BrokerConfig) {
         mode: AccessMode::Required,
         super_users: Vec::new(),
         oidc: None,
+        ignores_other_brokers: false,
         admin_token: Some(SecretHash::of(ADMIN)),
     };
 }
@@ -330,7 +331,7 @@ async fn the_id_of_a_hidden_topic_is_like_an_unknown_id() {
 }
 
 #[tokio::test]
-async fn permissive_mode_refuses_nothing() {
+async fn permissive_mode_refuses_only_changes_of_access() {
     let cluster = Cluster::start_with(|config| config.access.mode = AccessMode::Permissive).await;
     cluster.topic("t", 1, &[]).await;
     cluster.produce(produce_records("t", Some(0), vec![record(None, "v")])).await.unwrap();
@@ -340,6 +341,8 @@ async fn permissive_mode_refuses_nothing() {
         client.describe_caller(v1::DescribeCallerRequest {}).await.unwrap().into_inner().principal,
         ""
     );
+    let request = v1::CreateTokenRequest { principal: "user:admin".into(), ..Default::default() };
+    assert_eq!(client.create_token(request).await.unwrap_err().code(), Code::PermissionDenied);
 }
 
 /// Bug s06: a watch saw more than a read.

@@ -226,6 +226,7 @@ impl ControllerService for FakeController {
             log_dirs: request.log_directory_ids,
             clean_shutdown_epoch: request.clean_shutdown_epoch.map(BrokerEpoch),
             damaged: request.damaged,
+            requires_access: false,
         }))?;
         self.damaged.lock().unwrap().push(request.damaged);
         self.clean_epochs.lock().unwrap().push(request.clean_shutdown_epoch);

@@ -558,6 +558,7 @@ async fn a_fetch_stream_leaves_a_silent_leader_that_was_replaced() {
         log_dirs: vec!["a".into()],
         clean_shutdown_epoch: None,
         damaged: false,
+        requires_access: false,
     });
     let (_, registered) = brokers.controller.propose(registration).unwrap();
     let Response::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };

@@ -125,6 +125,7 @@ fn replace(brokers: &Brokers, id: i32) {
         log_dirs: vec!["another-disk".into()],
         clean_shutdown_epoch: None,
         damaged: false,
+        requires_access: false,
     };
     let (version, _) = brokers.controller.propose(Command::RegisterBroker(register)).unwrap();
     let epoch = BrokerEpoch(version as i64);

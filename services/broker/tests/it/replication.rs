@@ -117,6 +117,7 @@ pub fn register_follower(cluster: &Cluster, id: i32) -> BrokerEpoch {
         log_dirs: vec![format!("dir-{id}")],
         clean_shutdown_epoch: None,
         damaged: false,
+        requires_access: false,
     });
     cluster.controller.propose(register).unwrap();
     let epoch = cluster.controller.image().broker(BrokerId(id)).unwrap().epoch;

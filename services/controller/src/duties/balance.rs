@@ -171,6 +171,7 @@ mod tests {
                     log_dirs: vec![format!("disk-of-{id}")],
                     clean_shutdown_epoch: None,
                     damaged: false,
+                    requires_access: false,
                 }));
                 group.run(&Command::UnfenceBroker(group.broker(id)));
             }

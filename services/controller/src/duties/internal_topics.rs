@@ -334,6 +334,7 @@ mod tests {
             log_dirs: vec![format!("disk-of-{id}")],
             clean_shutdown_epoch: None,
             damaged: false,
+            requires_access: false,
         };
         run(image, Command::RegisterBroker(register));
         let epoch = BrokerEpoch(image.version().get() as i64);

@@ -79,7 +79,7 @@ impl Recoveries {
 
     /// Applies a part of the chosen copy.
     pub(super) async fn take_access_part(&self, part: wire::AccessPart) -> Result<MetadataVersion, ApiError> {
-        let wire::AccessPart { generation, changed_at, index, is_last, changes } = part;
+        let wire::AccessPart { generation, changed_at, index, is_last, changes, owners_key } = part;
         if changes.len() > MAX_ACCESS_CHANGES {
             return Err(ApiError::invalid(
                 "changes",
@@ -95,7 +95,9 @@ impl Recoveries {
             ));
         }
         let changes = changes.into_iter().map(AccessChange::try_from).collect::<Result<Vec<_>, _>>()?;
-        let version = self.propose_access(AccessRestore::Part { copy, index, is_last, changes }).await?;
+        let owners_key = owners_key[..].try_into().ok();
+        let version =
+            self.propose_access(AccessRestore::Part { copy, index, is_last, changes, owners_key }).await?;
         if is_last {
             tracing::info!(parts = index + 1, "users, tokens, rules, roles and quotas restored");
         }

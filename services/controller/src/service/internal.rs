@@ -136,6 +136,7 @@ impl Internal {
             log_dirs: request.log_directory_ids,
             clean_shutdown_epoch: request.clean_shutdown_epoch.map(BrokerEpoch),
             damaged: request.damaged,
+            requires_access: request.requires_access,
         });
         let supported = levels(request.feature_levels)?;
         let admitted = self.features.admit(&format!("broker {id}"), supported).await?;

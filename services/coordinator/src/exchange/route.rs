@@ -12,6 +12,7 @@ use crate::transactions::{IdCall, TransactionCall, TransactionConfig, Transactio
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::access::Reader;
 use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::transaction::TransactionalId;
@@ -42,7 +43,16 @@ pub fn dispatch(
     let mut transactions: BTreeMap<PartitionId, Vec<Call<TransactionCall>>> = BTreeMap::new();
     let mut cancelled: BTreeMap<ShardId, Vec<_>> = BTreeMap::new();
     for (call, charge) in calls {
-        let internal::GroupCall { id, client_host, within_ms, call, trace_context, reader } = call;
+        let internal::GroupCall {
+            id,
+            client_host,
+            within_ms,
+            call,
+            trace_context,
+            reader,
+            reader_roles,
+            reader_is_super_user,
+        } = call;
         if let Some(WireCall::Cancel(_)) = call {
             if let Some((shard, call)) = queue.find_call(id) {
                 cancelled.entry(shard).or_default().push(call);
@@ -55,7 +65,10 @@ pub fn dispatch(
             Instant::now() + within - (within / DEADLINE_MARGIN_DIVISOR).min(MAX_DEADLINE_MARGIN)
         });
         let gives_up = until.map(|until| until.saturating_duration_since(node.started));
-        let what = match parse_call(call, client_host, reader, gives_up, &node.config.transactions) {
+        let reader = parse_reader(&reader, &reader_roles, reader_is_super_user);
+        let what = reader
+            .and_then(|reader| parse_call(call, client_host, reader, gives_up, &node.config.transactions));
+        let what = match what {
             Ok(what) => what,
             Err(error) => {
                 responder.send(Err(error));
@@ -142,7 +155,7 @@ enum ParsedCall {
 fn parse_call(
     call: Option<WireCall>,
     client_host: String,
-    reader: String,
+    reader: Option<Reader>,
     until: Option<Duration>,
     config: &TransactionConfig,
 ) -> Result<ParsedCall, ApiError> {
@@ -159,14 +172,14 @@ fn parse_call(
     let (group, what) = match call {
         WireCall::Heartbeat(request) => {
             let group = group(&request.group_id, "group_id")?;
-            let reader = (!reader.is_empty()).then(|| principal(&reader, "reader")).transpose()?;
             (
                 group,
                 ShardCall::Heartbeat { request, client: ClientOfCall { host: client_host.into(), reader } },
             )
         }
         WireCall::CommitOffsets(request) => {
-            (group(&request.group_id, "group_id")?, ShardCall::CommitOffsets(request))
+            let (group, member) = (group(&request.group_id, "group_id")?, request.member_id.clone());
+            for_member(group, member, reader, ShardCall::CommitOffsets(request))
         }
         WireCall::FetchOffsets(request) => {
             (group(&request.group_id, "group_id")?, ShardCall::FetchOffsets { request, until })
@@ -184,7 +197,7 @@ fn parse_call(
             let commit =
                 request.commit.as_ref().ok_or_else(|| ApiError::invalid("commit", "it is missing"))?;
             let group = group(&commit.group_id, "commit.group_id")?;
-            (group, ShardCall::CommitTransactionOffsets(request))
+            for_member(group, commit.member_id.clone(), reader, ShardCall::CommitTransactionOffsets(request))
         }
         WireCall::EndOffsetTransactions(request) => {
             let what = ShardCall::EndOffsetTransactions(request.markers);
@@ -213,6 +226,30 @@ fn parse_call(
         WireCall::Cancel(_) => return Err(ApiError::invalid("call", "a cancellation is not answered")),
     };
     Ok(ParsedCall::OfGroup(group, what))
+}
+
+/// The caller that a broker names; `None` if the broker does not check access.
+fn parse_reader(name: &str, roles: &[String], is_super_user: bool) -> Result<Option<Reader>, ApiError> {
+    if name.is_empty() {
+        return Ok(None);
+    }
+    let roles = roles.iter().map(|role| principal(role, "reader_roles")).collect::<Result<_, _>>()?;
+    Ok(Some(Reader { principal: principal(name, "reader")?, roles, is_super_user }))
+}
+
+/// Adds the check of the member's owner to a commit, if it needs one.
+fn for_member(
+    group: GroupId,
+    member: String,
+    caller: Option<Reader>,
+    commit: ShardCall,
+) -> (GroupId, ShardCall) {
+    match caller.filter(|_| !member.is_empty()) {
+        Some(caller) => {
+            (group.clone(), ShardCall::ForMember { group, member, caller, commit: Box::new(commit) })
+        }
+        None => (group, commit),
+    }
 }
 
 /// Returns a responder that adds the coordinator, log ends and lag to a description before it is sent.

@@ -41,6 +41,7 @@ impl World {
                 log_dirs: vec![format!("disk-{id}")],
                 clean_shutdown_epoch: None,
                 damaged: false,
+                requires_access: false,
             }));
             world.run(Command::UnfenceBroker(world.broker(id)));
         }

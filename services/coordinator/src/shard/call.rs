@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Principal;
+use thalweg_core::access::Reader;
 use thalweg_core::group::{GroupId, GroupRecord, MemberEpoch, TransactionEnd, encode_transaction_end};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::{PartitionId, ProducerId, Timestamp};
@@ -45,7 +45,7 @@ pub struct ClientOfCall {
     /// Its host, for descriptions.
     pub host: Arc<str>,
     /// Whose access rules limit the topics that it reads. `None`: it may read all topics.
-    pub reader: Option<Principal>,
+    pub reader: Option<Reader>,
 }
 
 impl From<&str> for ClientOfCall {
@@ -69,6 +69,17 @@ pub enum ShardCall {
     CommitOffsets(v1::CommitOffsetsRequest),
     /// Commits offsets of a group as a part of a transaction.
     CommitTransactionOffsets(internal::CommitTransactionOffsets),
+    /// A commit for a member. It is refused if the member belongs to another principal.
+    ForMember {
+        /// The member's group.
+        group: GroupId,
+        /// The member's id.
+        member: String,
+        /// Who commits.
+        caller: Reader,
+        /// The commit.
+        commit: Box<ShardCall>,
+    },
     /// Ends transactions in this shard.
     EndOffsetTransactions(Vec<internal::TransactionMarker>),
     /// Lists the transactions that have offsets in this shard.
@@ -107,6 +118,7 @@ impl ShardCall {
             ShardCall::Heartbeat { request, client } => request.encoded_len() + client.host.len(),
             ShardCall::CommitOffsets(request) => request.encoded_len(),
             ShardCall::CommitTransactionOffsets(request) => request.encoded_len(),
+            ShardCall::ForMember { commit, .. } => commit.bytes(),
             ShardCall::EndOffsetTransactions(markers) => {
                 markers.iter().map(|marker| size_of_val(marker) + marker.encoded_len()).sum()
             }
@@ -127,6 +139,7 @@ impl ShardCall {
             }
             ShardCall::CommitOffsets(_)
             | ShardCall::CommitTransactionOffsets(_)
+            | ShardCall::ForMember { .. }
             | ShardCall::EndOffsetTransactions(_)
             | ShardCall::FetchOffsets { .. }
             | ShardCall::DescribeGroup(_)

@@ -169,6 +169,12 @@ impl Shard {
             ShardCall::CommitTransactionOffsets(request) => {
                 self.commit_transaction_offsets(id, request, topics, now, out)
             }
+            ShardCall::ForMember { group, member, caller, commit } => {
+                match self.group(&group).check_owner(&member, &caller) {
+                    Ok(()) => self.handle(id, *commit, topics, now, out),
+                    Err(refusal) => self.answer(&group, id, Err(refusal), out),
+                }
+            }
             ShardCall::EndOffsetTransactions(markers) => {
                 self.end_offset_transactions(id, &markers, topics, now, out)
             }

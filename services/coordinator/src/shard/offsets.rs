@@ -249,12 +249,11 @@ impl Shard {
         // Ignore offsets of deleted topics.
         found.retain(|(name, _), _| topics.topic(name).is_some());
         let former = found.iter().find(|((name, _), offset)| !is_current(name, offset, topics));
-        if let Some(((name, _), _)) = former {
+        if former.is_some() {
             // The topic was created again, and the group will start from its beginning. Or this coordinator's
             // image is older than the one with which the offset was committed. Neither answer would be safe
-            // until that is clear.
-            let message =
-                format!("the coordinator does not know yet whether the topic {name} was created again");
+            // until that is clear. The caller may have no right to see the topic's name.
+            let message = "the coordinator does not know yet whether a topic of the group was created again";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
         }
         Ok(found

@@ -3,7 +3,7 @@
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use thalweg_core::access::{Operation, Principal, Resource};
+use thalweg_core::access::{Operation, Reader, Resource};
 use thalweg_core::group::heartbeat::MAX_PATTERN;
 use thalweg_core::group::{TopicLookup, TopicSpec};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
@@ -145,9 +145,14 @@ impl TopicLookup for ClusterTopics {
         found
     }
 
-    fn may_read(&self, reader: &Principal, topic: &TopicName) -> bool {
+    fn may_read(&self, reader: &Reader, topic: &TopicName) -> bool {
         let topic = Resource::topic(topic.as_str());
-        self.image.access().decide(reader.as_str(), Operation::Read, topic).is_allowed()
+        reader.is_super_user
+            || self
+                .image
+                .access()
+                .decide_with(&reader.principal, &reader.roles, Operation::Read, topic)
+                .is_allowed()
     }
 }
 

@@ -6,7 +6,7 @@ use super::topics::ImageTopics;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Principal;
+use thalweg_core::access::Reader;
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::group::heartbeat::MAX_TOPICS;
 use thalweg_core::group::state::Partitions;
@@ -116,7 +116,7 @@ pub(super) fn heartbeat(
     Ok((group, beat, millis(request.max_wait_ms, Duration::ZERO).min(config.max_hold)))
 }
 
-fn subscription(wish: v1::GroupSubscription, reader: Option<Principal>) -> Result<Subscription, Refusal> {
+fn subscription(wish: v1::GroupSubscription, reader: Option<Reader>) -> Result<Subscription, Refusal> {
     if wish.topics.len() > MAX_TOPICS {
         return Err(invalid("subscription.topics", format!("a member names at most {MAX_TOPICS} topics")));
     }

@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Permission {
-    /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs or all.
-    #[schemars(length(min = 1, max = 9), inner(length(min = 1, max = 20)))]
+    /// The operations: read, write, create, delete, alter, describe, describe-configs, alter-configs, operate or
+    /// all.
+    #[schemars(length(min = 1, max = 10), inner(length(min = 1, max = 20)))]
     pub operations: Vec<String>,
     /// The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all
     /// names that begin with NAME.

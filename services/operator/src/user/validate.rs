@@ -199,7 +199,7 @@ mod tests {
         let many: Vec<String> = (0..=MAX_RULES).map(|n| n.to_string()).collect();
         let many = Permission { operations: vec!["read".to_owned()], resources: many, deny: false };
         assert_eq!(refused(&|spec| spec.permissions = vec![many.clone()]), "InvalidPermissions");
-        assert_eq!(refused(&|spec| spec.roles = vec!["a b".to_owned()]), "InvalidRoles");
+        assert_eq!(refused(&|spec| spec.roles = vec!["a\nb".to_owned()]), "InvalidRoles");
         let low = UserQuota { bytes_in_per_second: Some(1), ..UserQuota::default() };
         assert_eq!(refused(&|spec| spec.quota = Some(low)), "InvalidQuota");
     }

@@ -1,5 +1,6 @@
 //! Arguments of access control: the servers' flags, and the commands `token`, `acl`, `role` and `quota`.
 
+use super::oidc::OidcArgs;
 use crate::error::CliError;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -10,7 +11,6 @@ use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
 use thalweg_client::proto;
 use thalweg_core::access::{Operation, OperationError, Principal, ResourcePattern};
 use thalweg_core::units::{parse_bytes, parse_duration};
-use thalweg_oidc::{Provider, ProviderConfig};
 use thalweg_proto::access::rule_to_proto;
 
 /// The shortest administrator's token, in characters. Nobody should be able to guess it.
@@ -29,22 +29,14 @@ pub struct AccessArgs {
     /// Who else may do everything, for example cert:admin
     #[arg(long, env = "THALWEG_SUPER_USERS", value_name = "PRINCIPAL,...", value_delimiter = ',', value_parser = principal)]
     pub super_users: Vec<Principal>,
-    /// OpenID Connect provider whose tokens are accepted too, for example https://kubernetes.default.svc
-    #[arg(long, env = "THALWEG_OIDC_ISSUER", value_name = "URL")]
-    pub oidc_issuer: Option<String>,
-    /// Audience that its tokens must name
-    #[arg(long, env = "THALWEG_OIDC_AUDIENCE", value_name = "NAME", default_value = "thalweg")]
-    pub oidc_audience: String,
-    /// PEM file with the CA of the provider's certificate [default: the CAs that this machine trusts]
-    #[arg(long, env = "THALWEG_OIDC_CA_FILE", value_name = "FILE", requires = "oidc_issuer")]
-    pub oidc_ca_file: Option<PathBuf>,
-    /// File with a token for the provider itself. Kubernetes needs one
-    #[arg(long, env = "THALWEG_OIDC_TOKEN_FILE", value_name = "FILE", requires = "oidc_issuer")]
-    pub oidc_token_file: Option<PathBuf>,
-    /// Shortest time between two requests for the provider's keys. A token with a new key can be refused for
-    /// this long
-    #[arg(long, env = "THALWEG_OIDC_FETCH_PAUSE", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
-    pub oidc_fetch_pause: Duration,
+    /// File with a certificate for the clients' port, for example of a public CA. Clients that use one of its names get it
+    #[arg(long, env = "THALWEG_TLS_PUBLIC_CERT_FILE", value_name = "FILE", requires = "tls_public_key_file")]
+    pub tls_public_cert_file: Option<PathBuf>,
+    /// File with the private key of that certificate
+    #[arg(long, env = "THALWEG_TLS_PUBLIC_KEY_FILE", value_name = "FILE", requires = "tls_public_cert_file")]
+    pub tls_public_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub oidc: OidcArgs,
 }
 
 /// Values of `--access-control`.
@@ -67,10 +59,10 @@ impl AccessArgs {
     /// The settings of a broker. Reads the administrator's token.
     pub fn config(&self) -> Result<AccessConfig, CliError> {
         let admin_token = self.admin_token_file.as_ref().map(|path| {
-            let read = std::fs::read_to_string(path);
+            let read = std::fs::read(path).map(|bytes| thalweg_tls::decode_text(&bytes));
             let text = read
                 .map_err(|error| CliError::usage(format_args!("cannot read {}: {error}", path.display())))?;
-            let token = text.trim_start_matches('\u{feff}').trim();
+            let token = text.trim();
             if token.len() < MIN_ADMIN_TOKEN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
                 let message = format_args!(
                     "{} must contain one line with at least {MIN_ADMIN_TOKEN} visible ASCII characters",
@@ -85,21 +77,12 @@ impl AccessArgs {
             AccessModeArg::Permissive => AccessMode::Permissive,
             AccessModeArg::Required => AccessMode::Required,
         };
-        let oidc = self.oidc_issuer.as_ref().map(|issuer| {
-            let provider = Provider::new(ProviderConfig {
-                issuer: issuer.clone(),
-                audience: self.oidc_audience.clone(),
-                ca_file: self.oidc_ca_file.clone(),
-                token_file: self.oidc_token_file.clone(),
-            });
-            let provider = provider.map(|provider| Arc::new(provider.with_pause(self.oidc_fetch_pause)));
-            provider.map_err(|error| CliError::usage(format_args!("--oidc-issuer: {error}")))
-        });
         Ok(AccessConfig {
             mode,
             super_users: self.super_users.clone(),
             admin_token: admin_token.transpose()?,
-            oidc: oidc.transpose()?,
+            oidc: self.oidc.providers()?.map(Arc::new),
+            ignores_other_brokers: false,
         })
     }
 }
@@ -157,7 +140,7 @@ pub struct AclArgs {
 
 /// The text about principals and resources in the help of `acl`.
 const ACL_HELP: &str = "PRINCIPAL is a user, or user:NAME, cert:NAME, oidc:SUBJECT, role:NAME, a SPIFFE id, or '*' for everyone who has authenticated.
-OPERATION is read, write, create, delete, alter, describe, describe-configs, alter-configs or all.
+OPERATION is read, write, create, delete, alter, describe, describe-configs, alter-configs, operate or all.
 RESOURCE is a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all names that begin with NAME.";
 
 #[derive(Debug, Subcommand)]
@@ -250,7 +233,7 @@ pub struct RoleArgs {
 pub enum RoleCommand {
     /// Give a role to principals
     #[command(after_help = "Example:
-  thalweg acl add role:operators alter,describe cluster
+  thalweg acl add role:operators operate cluster
   thalweg role grant operators alice bob")]
     Grant(RoleMembers),
     /// Take a role away from principals

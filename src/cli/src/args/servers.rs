@@ -53,6 +53,20 @@ pub struct ServerArgs {
     /// of --tls-cert-file. Health probes of Kubernetes cannot use TLS: permissive accepts them too
     #[arg(long, env = "THALWEG_METRICS_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
     pub metrics_tls: TlsMode,
+    /// Names that make a certificate a server's: host names, *.DOMAIN, IP addresses or SPIFFE ids. Set it if the CA
+    /// also signs the certificates of others [default: the names in the own certificate]
+    #[arg(long, env = "THALWEG_TLS_SERVER_NAMES", value_name = "NAME,...", value_delimiter = ',')]
+    pub tls_server_names: Vec<String>,
+    /// File with further CAs that sign the certificates of clients. What they sign never counts as a server's
+    #[arg(long, env = "THALWEG_TLS_CLIENT_CA_FILE", value_name = "FILE")]
+    pub tls_client_ca_file: Option<PathBuf>,
+    /// Permissions that new files and folders do not get, in octal. 027 lets the group read them
+    #[arg(long, env = "THALWEG_UMASK", value_name = "MASK", default_value = "077", value_parser = umask)]
+    pub umask: u16,
+}
+
+fn umask(text: &str) -> Result<u16, &'static str> {
+    u16::from_str_radix(text, 8).ok().filter(|mask| *mask <= 0o77).ok_or("expected 000 to 077")
 }
 
 #[derive(Debug, Args)]

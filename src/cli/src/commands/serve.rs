@@ -19,6 +19,8 @@ use crate::global::{OutputFormat, TlsFileArgs};
 use crate::output::print_line;
 use std::fmt::Display;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 use thalweg_broker::StartError as BrokerStart;
 use thalweg_controller::StartError as ControllerStart;
@@ -26,9 +28,9 @@ use thalweg_coordinator::StartError as CoordinatorStart;
 use thalweg_runtime::config::HostPort;
 use thalweg_runtime::observe::{LogFilterAccess, OpsPort, ProcessSource, Registry};
 use thalweg_runtime::telemetry::ServiceInfo;
-use thalweg_runtime::tls::{CertificateSource, PortTls};
+use thalweg_runtime::tls::{CertificateSource, PortTls, warn_before_expiry};
 use thalweg_runtime::{LogFormat, LogHandle, ServerTls, Shutdown, Telemetry, shutdown_on_signals};
-use thalweg_tls::Tls;
+use thalweg_tls::{ServerOptions, Tls};
 
 /// The environment of a server process. Must be dropped last, so that the last log lines are written.
 pub(super) struct Process {
@@ -39,6 +41,9 @@ pub(super) struct Process {
     ops: Option<OpsPort>,
     /// The certificates, if the operations port uses them.
     certificates: Option<Tls>,
+    tls_options: ServerOptions,
+    /// The permissions that new files do not get.
+    umask: u16,
     telemetry: Telemetry,
 }
 
@@ -73,11 +78,31 @@ impl Process {
         shutdown_on_signals(&shutdown)
             .map_err(|error| CliError::failed(format_args!("signals cannot be watched: {error}")))?;
         metrics.add_process(Arc::new(ProcessSource { version: env!("CARGO_PKG_VERSION") }));
+        rustix::process::umask(rustix::fs::Mode::from_raw_mode(args.umask.into()));
+        let tls_options = ServerOptions {
+            server_names: args
+                .tls_server_names
+                .iter()
+                .map(|name| name.trim().to_owned())
+                .filter(|name| !name.is_empty())
+                .collect(),
+            client_ca_file: args.tls_client_ca_file.clone(),
+            public_identity: access.and_then(|access| {
+                access.tls_public_cert_file.clone().zip(access.tls_public_key_file.clone())
+            }),
+        };
+        if args.tls == TlsMode::Off
+            && (tls_options.client_ca_file.is_some() || tls_options.public_identity.is_some())
+        {
+            return Err(CliError::usage(
+                "--tls-client-ca-file and --tls-public-cert-file need --tls required or permissive",
+            ));
+        }
         let encrypts_ops = args.metrics_listen.is_some() && args.metrics_tls != TlsMode::Off;
-        let certificates = encrypts_ops.then(|| read_certificates(files, &metrics)).transpose()?;
+        let certificates =
+            encrypts_ops.then(|| read_certificates(files, &tls_options, &metrics)).transpose()?;
         let ops_tls = certificates.clone().and_then(|certificates| args.metrics_tls.of_server(certificates));
         let ops_tls = ops_tls.map(|tls| tls.metrics_port());
-        // The filter can turn off the audit log.
         let is_secured = args.tls == TlsMode::Required || access.is_some_and(AccessArgs::is_required);
         let filter_access = if is_secured { LogFilterAccess::ThisMachine } else { LogFilterAccess::Everyone };
         let ops = args
@@ -85,7 +110,7 @@ impl Process {
             .as_ref()
             .map(|listen| open_ops(listen, ops_tls, &metrics, (log, filter_access)))
             .transpose()?;
-        Ok(Process { shutdown, metrics, ops, certificates, telemetry })
+        Ok(Process { shutdown, metrics, ops, certificates, tls_options, umask: args.umask, telemetry })
     }
 
     /// Reads the certificates that `--tls` demands, and adds their metrics.
@@ -95,13 +120,27 @@ impl Process {
         }
         let certificates = match &self.certificates {
             Some(certificates) => certificates.clone(),
-            None => read_certificates(files, &self.metrics)?,
+            None => read_certificates(files, &self.tls_options, &self.metrics)?,
         };
         let tls = mode.of_server(certificates);
         if let Some(tls) = &tls {
             self.metrics.add_process(Arc::new(tls.clone()));
         }
         Ok(tls)
+    }
+
+    /// Warns if all users of the machine can read what an earlier start has written to this folder.
+    pub(super) fn check_private(&self, dir: &Path) {
+        let allows =
+            |path: &Path, bits: u32| path.symlink_metadata().is_ok_and(|found| found.mode() & bits != 0);
+        let mut entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+        if self.umask & 0o004 != 0 && allows(dir, 0o001) && entries.any(|entry| allows(&entry.path(), 0o004))
+        {
+            let dir = dir.display();
+            tracing::warn!(
+                "other users of this machine may be able to read the data in {dir}; run: chmod -R go-rwx {dir}"
+            );
+        }
     }
 
     /// Exports the remaining telemetry. Every server must call this last.
@@ -152,8 +191,13 @@ fn open_ops(
 }
 
 /// Reads the certificates of a server, and adds their metrics.
-fn read_certificates(files: &TlsFileArgs, metrics: &Registry) -> Result<Tls, CliError> {
-    let certificates = files.server()?;
+fn read_certificates(
+    files: &TlsFileArgs,
+    options: &ServerOptions,
+    metrics: &Registry,
+) -> Result<Tls, CliError> {
+    let certificates = files.server(options.clone())?;
+    tokio::spawn(warn_before_expiry(certificates.clone()));
     metrics.add_process(Arc::new(CertificateSource(certificates.clone())));
     Ok(certificates)
 }
@@ -191,6 +235,42 @@ pub(super) fn require_advertise(
         .with_hint(format!("set it with {advertise_flag} HOST:PORT")));
     }
     Ok(())
+}
+
+/// Who connects to an address of a server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Callers {
+    /// Other servers, which check that the certificate has the address.
+    Servers,
+    /// Other servers that may use another address, as with a single controller.
+    SomeServers,
+    /// Clients, which may come through a proxy with a certificate of its own.
+    Clients,
+}
+
+/// Checks that the certificate has the host of `advertise`, or else the address of `listen`. Fails if the server
+/// cannot work without it, and otherwise warns.
+pub(super) fn check_address(
+    tls: Option<&ServerTls>,
+    advertise: Option<&str>,
+    listen: SocketAddr,
+    callers: Callers,
+) -> Result<(), CliError> {
+    let Some(tls) = tls else { return Ok(()) };
+    let host = advertise.and_then(|advertise| advertise.rsplit_once(':')).map(|(host, _)| host.to_owned());
+    match tls
+        .client()
+        .check_host(&host.unwrap_or_else(|| listen.ip().to_string()), callers == Callers::Clients)
+    {
+        Err(error) if callers == Callers::Servers && tls.is_required() => {
+            Err(CliError::usage(error).with_hint("other servers connect to this address"))
+        }
+        Err(error) => {
+            tracing::warn!("those who connect to the advertised address will refuse it: {error}");
+            Ok(())
+        }
+        Ok(()) => Ok(()),
+    }
 }
 
 /// Warns in the log if other machines can reach a port for servers that has no TLS. Such a port accepts

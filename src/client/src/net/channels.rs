@@ -12,7 +12,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use thalweg_core::ErrorCode;
+use thalweg_proto::ApiError;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{Request, Response};
@@ -194,17 +197,29 @@ impl tower::Service<Request<Body>> for BrokerChannel {
         let Some(token) = &self.token else {
             return Either::Left(tower::Service::<Request<Body>>::call(&mut self.channel, request));
         };
-        if !token.is_check_due() {
+        if !token.has_file() {
             request.headers_mut().insert(AUTHORIZATION, token.header());
             return Either::Left(tower::Service::<Request<Body>>::call(&mut self.channel, request));
         }
-        // After a long pause, the old token may be gone. The channel that is ready goes with the call.
+        // The channel that is ready goes with the call.
         let (next, token) = (self.channel.clone(), token.clone());
         let mut channel = std::mem::replace(&mut self.channel, next);
         Either::Right(Box::pin(async move {
-            token.renew().await;
-            request.headers_mut().insert(AUTHORIZATION, token.header());
-            tower::Service::<Request<Body>>::call(&mut channel, request).await
+            if token.is_check_due() {
+                token.renew().await;
+            }
+            let sent = token.header();
+            request.headers_mut().insert(AUTHORIZATION, sent.clone());
+            let answer = tower::Service::<Request<Body>>::call(&mut channel, request).await?;
+            let code = answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+            if code == Some(Code::Unauthenticated) {
+                token.renew().await;
+                if token.header() != sent {
+                    let message = "the old token was refused, and its file has a new one; call again";
+                    return Ok(ApiError::new(ErrorCode::AccessChanged, message).to_status().into_http());
+                }
+            }
+            Ok(answer)
         }))
     }
 }

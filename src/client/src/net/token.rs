@@ -50,8 +50,8 @@ impl Token {
         Ok(Token { inner: Arc::new(Inner { header, file: None }) })
     }
 
-    /// The token in a file. Calls use a new token in the file after 10 seconds at the latest, so the file can
-    /// be one that Kubernetes renews.
+    /// The token in a file. Calls use a new token in the file after 10 seconds, or as soon as a broker refuses
+    /// the old one. So the file can be one that Kubernetes renews.
     pub fn from_file(path: impl Into<PathBuf>) -> Result<Token, TokenError> {
         let path = path.into();
         let header = ArcSwap::from_pointee(read(&path)?);
@@ -68,6 +68,11 @@ impl Token {
     /// interval.
     pub(crate) fn is_check_due(&self) -> bool {
         self.inner.is_check_due()
+    }
+
+    /// Whether the token can change.
+    pub(crate) fn has_file(&self) -> bool {
+        self.inner.file.is_some()
     }
 
     /// Reads the file again.
@@ -102,9 +107,9 @@ fn read(path: &Path) -> Result<HeaderValue, TokenError> {
     let failed = |source| TokenError::File { path: path.to_owned(), source };
     let len = std::fs::metadata(path).map_err(failed)?.len();
     if len > MAX_FILE_BYTES {
-        return Err(TokenError::Invalid);
+        return Err(failed(io::Error::other(format!("it is larger than {} KiB", MAX_FILE_BYTES >> 10))));
     }
-    header(&std::fs::read_to_string(path).map_err(failed)?)
+    header(&thalweg_tls::decode_text(&std::fs::read(path).map_err(failed)?))
 }
 
 /// Accepts the line end and the byte-order mark that editors add.

@@ -70,8 +70,16 @@ impl Lane {
         (if at_once { Duration::ZERO } else { next }, refresh && !leader_named)
     }
 
-    /// Fails all batches that are older than `limit`. Returns whether there were any.
+    /// Fails all batches that are older than `limit`, or than a few seconds if the caller is refused. Returns whether there were any.
     pub(crate) fn expire(&mut self, now: Instant, limit: Duration) -> bool {
+        // A new token or rule reaches all brokers within this time.
+        const WITHOUT_RIGHTS: Duration = Duration::from_secs(5);
+        let limit = match self.last_failure {
+            Some((_, Some(ErrorCode::Unauthenticated | ErrorCode::PermissionDenied))) => {
+                limit.min(WITHOUT_RIGHTS)
+            }
+            _ => limit,
+        };
         let error = || {
             let (last, code) = self.last_failure.clone().unwrap_or_else(|| {
                 let never =

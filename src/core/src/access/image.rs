@@ -39,6 +39,30 @@ pub enum AccessChange {
     AddLogin(Login),
 }
 
+impl AccessChange {
+    /// The principals that the change names.
+    pub fn principals(&self) -> Vec<&Principal> {
+        match self {
+            AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule) => vec![&rule.principal],
+            AccessChange::AddMember(one) | AccessChange::RemoveMember(one) => vec![&one.role, &one.principal],
+            AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) => {
+                vec![&token.principal]
+            }
+            AccessChange::RemoveToken(_) => Vec::new(),
+            AccessChange::SetQuota(quota) => vec![&quota.principal],
+            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => vec![&user.principal],
+            AccessChange::RemoveUser(principal) => vec![principal],
+        }
+    }
+
+    /// Whether programs below feature level 8 can read the change.
+    pub fn is_plain(&self) -> bool {
+        let operates = matches!(self, AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule)
+            if rule.operation == Operation::Operate);
+        !operates && self.principals().into_iter().all(Principal::is_plain)
+    }
+}
+
 /// Users, rules, roles, tokens and quotas at one version. A clone shares all data.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct AccessImage {
@@ -123,6 +147,27 @@ impl AccessImage {
         self.rules.decide([caller, Principal::EVERYONE].into_iter().chain(roles), operation, resource)
     }
 
+    /// Like [`decide`](Self::decide), for a caller whose credential gives it further `roles`.
+    pub fn decide_with(
+        &self,
+        caller: &Principal,
+        roles: &[Principal],
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Decision {
+        self.rules.decide(self.names_of(caller, roles), operation, resource)
+    }
+
+    /// All principals whose rules apply to a caller.
+    pub(super) fn names_of<'a>(
+        &'a self,
+        caller: &'a Principal,
+        roles: &'a [Principal],
+    ) -> impl Iterator<Item = &'a str> {
+        let roles = self.roles_of(caller.as_str()).chain(roles).map(Principal::as_str);
+        [caller.as_str(), Principal::EVERYONE].into_iter().chain(roles)
+    }
+
     /// Applies all changes, or none.
     pub(crate) fn apply(
         &mut self,
@@ -149,6 +194,28 @@ impl AccessImage {
             *self = next;
         }
         Ok(())
+    }
+
+    /// Gives small letters to the host names that older versions have stored as they were typed. A quota stays as it
+    /// is if its principal has one in both spellings.
+    pub(crate) fn respell(&mut self, version: MetadataVersion) {
+        let rules = self.rules.iter().filter_map(|old| {
+            let new = AccessRule { principal: old.principal.respelled()?, ..old.clone() };
+            Some([AccessChange::RemoveRule(old), AccessChange::AddRule(new)])
+        });
+        let members = self.members().filter_map(|old| {
+            let new = RoleMember { principal: old.principal.respelled()?, ..old.clone() };
+            Some([AccessChange::RemoveMember(old), AccessChange::AddMember(new)])
+        });
+        let quotas = self.quotas().filter_map(|old| {
+            let principal = old.principal.respelled().filter(|new| !self.quotas.contains_key(new))?;
+            let new = Quota { principal, ..old.clone() };
+            Some([Quota::unlimited(old.principal.clone()), new].map(AccessChange::SetQuota))
+        });
+        for pair in rules.chain(members).chain(quotas).collect::<Vec<_>>() {
+            // A principal can have too many roles in both spellings together. It then keeps those that apply.
+            let _ = self.apply(version, &pair);
+        }
     }
 
     fn apply_one(&mut self, change: &AccessChange) -> Result<(), Refusal> {

@@ -6,8 +6,10 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The maximum length of a principal, in bytes.
+/// The maximum length of a user or a SPIFFE id, in bytes.
 const MAX_LEN: usize = 255;
+/// The maximum length of a principal whose name another system chooses, in bytes.
+const MAX_FOREIGN_LEN: usize = 1_024;
 /// The kinds of principals.
 const KINDS: [&str; 5] = ["user", "cert", "spiffe", "oidc", "role"];
 
@@ -20,7 +22,7 @@ pub struct Principal(Arc<str>);
 /// The text is not a principal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a principal is user:NAME, cert:NAME, oidc:SUBJECT, role:NAME, a SPIFFE id (spiffe://...) or *; at most 255 visible characters"
+    "a principal is user:NAME, cert:NAME, oidc:SUBJECT, role:NAME, a SPIFFE id (spiffe://...) or *; at most 255 bytes without spaces for users and SPIFFE ids, and 1,024 without control characters for others"
 )]
 pub struct PrincipalError;
 
@@ -63,6 +65,16 @@ impl Principal {
         self.0.starts_with("user:")
     }
 
+    /// The name as [`from_str`](Self::from_str) spells it, if an older version has stored it in another way.
+    pub(super) fn respelled(&self) -> Option<Principal> {
+        self.0.parse().ok().filter(|normal| normal != self)
+    }
+
+    /// Whether programs below feature level 8 accept the name: it is short and has no spaces.
+    pub fn is_plain(&self) -> bool {
+        self.0.len() <= MAX_LEN && !self.0.contains(char::is_whitespace)
+    }
+
     /// Whether this names a single caller, and neither a role nor everyone.
     pub fn is_caller(&self) -> bool {
         &*self.0 != Principal::EVERYONE && self.role_name().is_none()
@@ -72,33 +84,45 @@ impl Principal {
 impl FromStr for Principal {
     type Err = PrincipalError;
 
-    /// Accepts Kafka's spelling too: `User:billing`, and `User:*` for everyone.
+    /// Accepts Kafka's spelling too: `User:billing`, and `User:*` for everyone. Host names get small
+    /// letters, so that a rule and a certificate agree however they spell one.
     fn from_str(text: &str) -> Result<Principal, PrincipalError> {
         if text == Principal::EVERYONE {
             return Ok(Principal(text.into()));
         }
         let (kind, name) = text.split_once(':').ok_or(PrincipalError)?;
         let kind = KINDS.into_iter().find(|known| known.eq_ignore_ascii_case(kind)).ok_or(PrincipalError)?;
-        let is_visible = !name.chars().any(|letter| letter.is_whitespace() || letter.is_control());
-        let is_valid = match kind {
-            "spiffe" => name.strip_prefix("//").is_some_and(|rest| !rest.is_empty()),
-            _ => !name.is_empty(),
-        };
-        match (kind, name) {
-            ("user", "*") => Ok(Principal(Principal::EVERYONE.into())),
-            _ if is_valid && is_visible && text.len() <= MAX_LEN => {
-                Ok(Principal(format!("{kind}:{name}").into()))
+        let name = match (kind, name) {
+            ("user", "*") => return Ok(Principal(Principal::EVERYONE.into())),
+            ("cert", _) if name.ends_with('.') && !name.trim_end_matches('.').is_empty() => {
+                name.trim_end_matches('.').to_ascii_lowercase()
             }
-            _ => Err(PrincipalError),
-        }
+            ("cert", _) => name.to_ascii_lowercase(),
+            ("spiffe", _) => {
+                let id = name.strip_prefix("//").filter(|id| !id.is_empty()).ok_or(PrincipalError)?;
+                let (domain, path) = id.split_at(id.find('/').unwrap_or(id.len()));
+                format!("//{}{path}", domain.to_ascii_lowercase())
+            }
+            _ => name.to_owned(),
+        };
+        let principal = Principal(format!("{kind}:{name}").into());
+        let fits = match kind {
+            "user" | "spiffe" => principal.is_plain(),
+            _ => text.len() <= MAX_FOREIGN_LEN,
+        };
+        let is_valid = fits && !name.is_empty() && !name.contains(char::is_control);
+        is_valid.then_some(principal).ok_or(PrincipalError)
     }
 }
 
 impl TryFrom<String> for Principal {
     type Error = PrincipalError;
 
+    /// Keeps the spelling of a stored name, so that old commands have the effect that they always had.
     fn try_from(text: String) -> Result<Principal, PrincipalError> {
-        text.parse()
+        let normal: Principal = text.parse()?;
+        let has_same_kind = text.split(':').next() == normal.0.split(':').next();
+        Ok(if has_same_kind { Principal(text.into()) } else { normal })
     }
 }
 

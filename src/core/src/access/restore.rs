@@ -63,6 +63,9 @@ pub enum AccessRestore {
         is_last: bool,
         /// The content.
         changes: Vec<AccessChange>,
+        /// The copy's [`MetadataImage::owners_key`], so that running producers keep their ids.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owners_key: Option<[u8; 16]>,
     },
     /// Gives up all copies, and the parts that have arrived.
     Discard {
@@ -142,7 +145,7 @@ impl AccessImage {
             AccessRestore::Begin { copy, forced, .. } => {
                 self.emptied(Some(Restoring { copy, parts: 0, forced }))
             }
-            AccessRestore::Part { copy, index, is_last, ref changes } => {
+            AccessRestore::Part { copy, index, is_last, ref changes, .. } => {
                 let is_due = |at: &Restoring| index == 0 || (at.copy, at.parts) == (copy, index);
                 let Some(at) = self.restoring.filter(is_due) else {
                     return refuse("this part of the access data is not the next one");

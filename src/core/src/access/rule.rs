@@ -17,7 +17,7 @@ pub enum Operation {
     Create,
     /// Delete a topic, its records, or a group.
     Delete,
-    /// Add partitions, or change the cluster.
+    /// Add partitions, or change the cluster and who may use it.
     Alter,
     /// See that something exists, and describe it.
     Describe,
@@ -25,11 +25,13 @@ pub enum Operation {
     DescribeConfigs,
     /// Change a topic's configuration.
     AlterConfigs,
+    /// Run the cluster: drain brokers, move partitions and elect leaders.
+    Operate,
 }
 
 impl Operation {
     /// All operations, in the order in which they are listed.
-    pub const EACH: [Operation; 9] = [
+    pub const EACH: [Operation; 10] = [
         Operation::All,
         Operation::Read,
         Operation::Write,
@@ -39,14 +41,16 @@ impl Operation {
         Operation::Describe,
         Operation::DescribeConfigs,
         Operation::AlterConfigs,
+        Operation::Operate,
     ];
 
     /// The operations that are allowed to everyone who is allowed this one. A denial implies nothing.
     pub const fn implies(self) -> &'static [Operation] {
         match self {
-            Operation::Read | Operation::Write | Operation::Delete | Operation::Alter => {
+            Operation::Read | Operation::Write | Operation::Delete | Operation::Operate => {
                 &[Operation::Describe]
             }
+            Operation::Alter => &[Operation::Describe, Operation::Operate],
             Operation::AlterConfigs => &[Operation::DescribeConfigs],
             _ => &[],
         }
@@ -64,6 +68,7 @@ impl Operation {
             Operation::Describe => "describe",
             Operation::DescribeConfigs => "describe-configs",
             Operation::AlterConfigs => "alter-configs",
+            Operation::Operate => "operate",
         }
     }
 }
@@ -159,6 +164,9 @@ impl AccessRule {
         let is_cluster = self.resource_type == ResourceType::Cluster;
         if is_cluster && (!self.name.is_empty() || self.pattern_type != PatternType::Literal) {
             return Some("a rule for the cluster has no name and no prefix".to_owned());
+        }
+        if !is_cluster && self.operation == Operation::Operate {
+            return Some("only the cluster can be operated".to_owned());
         }
         if !is_cluster && self.name.is_empty() {
             return Some("name the resource, or * for all".to_owned());

@@ -1,7 +1,7 @@
 //! [`AccessRules`]: decides whether the rules allow an operation on a resource. The rules are indexed by
 //! principal and name, so a decision does not scan them all.
 
-use super::{AccessRule, Operation, PatternType, Principal, Resource, ResourceType};
+use super::{AccessRule, Operation, PatternType, Principal, Resource, ResourcePattern, ResourceType};
 use imbl::OrdMap;
 use std::ops::Bound;
 
@@ -48,13 +48,18 @@ const fn bit(operation: Operation) -> u16 {
 
 /// The operations of rules that deny `operation`.
 const fn deniers(operation: Operation) -> u16 {
-    bit(operation) | bit(Operation::All)
+    match operation {
+        Operation::All => u16::MAX,
+        // Whoever may not alter the cluster may not drain its brokers either.
+        Operation::Operate => bit(operation) | bit(Operation::Alter) | bit(Operation::All),
+        _ => bit(operation) | bit(Operation::All),
+    }
 }
 
 /// The operations of rules that allow `operation`.
 fn allowers(operation: Operation) -> u16 {
     let implying = Operation::EACH.into_iter().filter(|other| other.implies().contains(&operation));
-    implying.fold(deniers(operation), |bits, other| bits | bit(other))
+    implying.fold(bit(operation) | bit(Operation::All), |bits, other| bits | bit(other))
 }
 
 fn first_of(bits: u16) -> Option<Operation> {
@@ -117,7 +122,12 @@ impl AccessRules {
 
     /// All rules, ordered by principal, type and name.
     pub fn iter(&self) -> impl Iterator<Item = AccessRule> + '_ {
-        self.rules.iter().flat_map(|(principal, kinds)| {
+        self.rules.keys().flat_map(|principal| self.of(principal.as_str()))
+    }
+
+    /// The rules for one principal.
+    pub fn of(&self, principal: &str) -> impl Iterator<Item = AccessRule> + use<'_> {
+        self.rules.get_key_value(principal).into_iter().flat_map(|(principal, kinds)| {
             kinds.iter().flat_map(move |(kind, patterns)| {
                 [PatternType::Literal, PatternType::Prefixed].into_iter().flat_map(move |pattern_type| {
                     patterns.of_type(pattern_type).iter().flat_map(move |(name, effects)| {
@@ -133,6 +143,29 @@ impl AccessRules {
                 })
             })
         })
+    }
+
+    /// Whether a rule for this principal concerns topics.
+    pub fn concern_topics(&self, principal: &str) -> bool {
+        self.rules.get(principal).is_some_and(|kinds| kinds.contains_key(&ResourceType::Topic))
+    }
+
+    /// Whether the principals together may do something with the resources of a pattern. Rules that select only
+    /// some of these resources do not count.
+    pub(super) fn allows_pattern(
+        &self,
+        principals: &[&str],
+        operation: Operation,
+        of: &ResourcePattern,
+    ) -> bool {
+        let (name, is_whole) = of.prefix().map_or((of.name.as_str(), true), |prefix| (prefix, false));
+        let patterns = principals.iter().filter_map(|principal| self.rules.get(*principal)?.get(&of.kind));
+        let found = patterns.flat_map(|patterns| patterns.matching(name));
+        let found =
+            found.filter(|(pattern, key, _)| is_whole || *pattern == PatternType::Prefixed || *key == "*");
+        let (allow, deny) =
+            found.fold((0, 0), |(allow, deny), (.., one)| (allow | one.allow, deny | one.deny));
+        allow & allowers(operation) != 0 && deny & deniers(operation) == 0
     }
 
     /// Decides whether a caller may do something. `principals` are the caller, its roles and everyone.

@@ -2,7 +2,7 @@ use super::*;
 use crate::{ErrorCode, MetadataVersion, Timestamp};
 use proptest::prelude::*;
 
-fn rule(text: &str) -> AccessRule {
+pub(super) fn rule(text: &str) -> AccessRule {
     // "allow user:a Read Topic Literal events"
     let [effect, principal, operation, kind, pattern, name] =
         text.split(' ').collect::<Vec<_>>().try_into().unwrap();
@@ -20,7 +20,7 @@ fn rule(text: &str) -> AccessRule {
     }
 }
 
-fn image(rules: &[&str]) -> AccessImage {
+pub(super) fn image(rules: &[&str]) -> AccessImage {
     let mut image = AccessImage::default();
     let changes: Vec<_> = rules.iter().map(|text| AccessChange::AddRule(rule(text))).collect();
     image.apply(MetadataVersion(1), &changes).unwrap();
@@ -59,6 +59,43 @@ fn the_decision_names_its_rule() {
     let Decision::Allowed(allowed) = decide("audit2") else { panic!() };
     assert_eq!(allowed.to_string(), r#"allow user:b read on topics that begin with "au""#);
     assert_eq!(decide("events"), Decision::Denied(None));
+}
+
+#[test]
+fn running_the_cluster_is_a_part_of_altering_it() {
+    let image = image(&[
+        "allow user:a operate cluster literal -",
+        "allow user:b alter cluster literal -",
+        "allow user:c all cluster literal -",
+        "deny user:c alter cluster literal -",
+    ]);
+    let may = |operation| {
+        ["user:a", "user:b", "user:c"].map(|who| image.decide(who, operation, Resource::CLUSTER).is_allowed())
+    };
+    assert_eq!(may(Operation::Operate), [true, true, false]);
+    assert_eq!(may(Operation::Alter), [false, true, false]);
+    assert_eq!(may(Operation::Describe), [true; 3]);
+    assert_eq!(may(Operation::All), [false; 3], "one denial is enough");
+    assert!(rule("allow user:a operate topic literal t").mistake().is_some());
+}
+
+#[test]
+fn stored_capitals_keep_their_effect_until_they_are_respelled() {
+    let small = rule("deny cert:billing all topic literal t");
+    let capital = AccessRule { principal: "cert:Billing".to_owned().try_into().unwrap(), ..small.clone() };
+    let mut image = image(&["allow * all topic literal t"]);
+    let may_write = |image: &AccessImage| {
+        image.decide("cert:billing", Operation::Write, Resource::topic("t")).is_allowed()
+    };
+    let (add, remove) = (AccessChange::AddRule, AccessChange::RemoveRule);
+    image
+        .apply(MetadataVersion(2), &[add(capital.clone()), add(small.clone()), remove(capital.clone())])
+        .unwrap();
+    assert!(!may_write(&image));
+    image.apply(MetadataVersion(3), &[add(capital), remove(small.clone())]).unwrap();
+    assert!(may_write(&image));
+    image.respell(MetadataVersion(4));
+    assert!(!may_write(&image) && image.rules().contains(&small) && image.rules().iter().count() == 2);
 }
 
 #[test]
@@ -237,11 +274,15 @@ fn principals_have_a_kind_and_a_visible_name() {
         "role:ops",
         "*",
         "user:Zoë",
+        "oidc:John Doe",
+        "role:Domain Admins",
     ] {
         assert_eq!(parse(good).as_deref(), Ok(good));
     }
     assert_eq!(parse("User:alice").as_deref(), Ok("user:alice"), "as Kafka writes it");
     assert_eq!(parse("User:*").as_deref(), Ok("*"));
+    assert_eq!(parse("cert:Billing.Example.com.").as_deref(), Ok("cert:billing.example.com"));
+    assert_eq!(parse("SPIFFE://Example.com/Billing").as_deref(), Ok("spiffe://example.com/Billing"));
     let long = format!("user:{}", "x".repeat(251));
     for bad in ["", "alice", "user:", "user:a b", "user:a\n", "robot:a", "spiffe:a", "spiffe://", &long] {
         assert_eq!(parse(bad), Err(PrincipalError), "{bad:?}");
@@ -260,7 +301,7 @@ fn only_bearer_credentials_are_read() {
     for bad in ["", "Bearer", "Bearer ", "Basic abc", "Bearer a b", "Bearer\tabc", "Bearer a\u{e9}"] {
         assert_eq!(bearer_token(bad.as_bytes()), None, "{bad:?}");
     }
-    assert_eq!(bearer_token(format!("Bearer {}", "x".repeat(4_097)).as_bytes()), None);
+    assert!(bearer_token(format!("Bearer {}", "x".repeat(16_000)).as_bytes()).is_some());
     assert_eq!(bearer_token(b"Bearer \xff"), None);
     for bad in ["", "thalweg_", "thalweg_ab_00", "other_00000000000000ab_00", "thalweg_00000000000000AB_00"] {
         assert_eq!(token_id(bad), None, "{bad:?}");
@@ -286,14 +327,18 @@ fn the_quota_of_a_caller_replaces_that_of_everyone() {
     assert_eq!(AccessImage::from_stored(image.to_stored()), image);
 }
 
-fn names() -> impl Strategy<Value = String> {
+pub(super) fn names() -> impl Strategy<Value = String> {
     // Few letters, so that many names are prefixes of others. One of them has two bytes.
     prop_oneof![Just("*".to_owned()), "[abé]{1,4}"]
 }
 
-fn rules() -> impl Strategy<Value = AccessRule> {
+fn of_topics() -> Vec<Operation> {
+    Operation::EACH.into_iter().filter(|operation| *operation != Operation::Operate).collect()
+}
+
+pub(super) fn rules() -> impl Strategy<Value = AccessRule> {
     let principals = prop_oneof![Just("user:a"), Just("user:b"), Just("*"), Just("role:r")];
-    let operations = prop::sample::select(Operation::EACH.to_vec());
+    let operations = prop::sample::select(of_topics());
     let kinds = prop_oneof![Just(ResourceType::Topic), Just(ResourceType::Group)];
     let patterns = prop_oneof![Just(PatternType::Literal), Just(PatternType::Prefixed)];
     (principals, any::<bool>(), operations, kinds, patterns, names()).prop_map(
@@ -318,9 +363,10 @@ fn plainly_allowed(rules: &[AccessRule], who: &[&str], operation: Operation, res
         who.contains(&rule.principal.as_str()) && rule.resource_type == resource.kind && selects
     };
     let is_same = |rule: &AccessRule| rule.operation == operation || rule.operation == Operation::All;
+    let denies = |rule: &AccessRule| is_same(rule) || operation == Operation::All;
     let implies = |rule: &AccessRule| rule.operation.implies().contains(&operation);
     let mut found = rules.iter().filter(applies);
-    !found.clone().any(|rule| rule.deny && is_same(rule))
+    !found.clone().any(|rule| rule.deny && denies(rule))
         && found.any(|rule| !rule.deny && (is_same(rule) || implies(rule)))
 }
 
@@ -329,7 +375,7 @@ proptest! {
     #[test]
     fn s07_decisions_equal_those_of_a_plain_loop(
         steps in prop::collection::vec((any::<bool>(), rules()), 0..60),
-        questions in prop::collection::vec((prop::sample::select(Operation::EACH.to_vec()), names()), 1..20),
+        questions in prop::collection::vec((prop::sample::select(of_topics()), names()), 1..20),
     ) {
         let (mut fast, mut plain) = (AccessRules::default(), Vec::<AccessRule>::new());
         for (add, rule) in &steps {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 /// The text is not an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "expected one of: all, read, write, create, delete, alter, describe, describe-configs, alter-configs"
+    "expected one of: all, read, write, create, delete, alter, describe, describe-configs, alter-configs, operate"
 )]
 pub struct OperationError;
 

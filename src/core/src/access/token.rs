@@ -90,8 +90,6 @@ impl Token {
 
 /// How every token begins, so that people and scanners for secrets recognize it.
 const TOKEN_PREFIX: &str = "thalweg_";
-/// The longest accepted credential, in bytes.
-const MAX_CREDENTIAL_LEN: usize = 4_096;
 
 /// The text of a token: `thalweg_ID_SECRET`.
 pub fn token_text(id: &TokenId, secret: [u8; 32]) -> String {
@@ -105,12 +103,11 @@ pub fn token_id(text: &str) -> Option<&str> {
     id.parse::<TokenId>().ok().map(|_| id)
 }
 
-/// The credential in the value of an `authorization` header: `Bearer CREDENTIAL`.
+/// The credential in the value of an `authorization` header: `Bearer CREDENTIAL`. The limit of headers bounds
+/// its length.
 pub fn bearer_token(header: &[u8]) -> Option<&str> {
     let (scheme, credential) = std::str::from_utf8(header).ok()?.split_once(' ')?;
     let credential = credential.trim_matches(' ');
-    let is_valid = !credential.is_empty()
-        && credential.len() <= MAX_CREDENTIAL_LEN
-        && credential.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_valid = !credential.is_empty() && credential.bytes().all(|byte| byte.is_ascii_graphic());
     (scheme.eq_ignore_ascii_case("bearer") && is_valid).then_some(credential)
 }

@@ -229,7 +229,7 @@ fn a_member_is_limited_as_soon_as_its_broker_says_so() {
     let reader = |group: &Group| group.members[&id("a")].subscription.reader.clone();
     let limited = |name: &str| {
         let epoch = group.members[&id("a")].current.epoch.0;
-        Heartbeat { reader: Principal::user(name).ok(), ..beat("a", epoch, &[0, 1], None) }
+        Heartbeat { reader: Principal::user(name).ok().map(Into::into), ..beat("a", epoch, &[0, 1], None) }
     };
     let (first, second) = (limited("first"), limited("second"));
     let before = group.epoch;
@@ -240,6 +240,9 @@ fn a_member_is_limited_as_soon_as_its_broker_says_so() {
     let (now, epoch) = (group.epoch, current(&group, "a").epoch.0);
     say(&mut group, &beat("a", epoch, &[0, 1], None)).unwrap();
     assert_eq!((reader(&group), group.epoch), (first.reader, now));
-    say(&mut group, &second).unwrap();
-    assert_eq!(reader(&group), second.reader);
+    // No other principal can speak for the member, replace it or remove it.
+    for epoch in [second.epoch, MemberEpoch::JOIN, MemberEpoch::LEAVE] {
+        let refused = say(&mut group, &Heartbeat { epoch, ..second.clone() }).unwrap_err();
+        assert!(refused.message.contains("another principal"), "{refused:?}");
+    }
 }

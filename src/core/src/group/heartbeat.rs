@@ -10,7 +10,7 @@ use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::reconcile::{self, Report};
 use super::records::{Change, GroupValue, MemberValue};
 use super::state::{Attempt, Current, Group, Member, Partitions, Subscription};
-use crate::access::Principal;
+use crate::access::Reader;
 use crate::metadata::command::Refusal;
 use crate::planted::{Bug, planted};
 use crate::{ErrorCode, Timestamp, TopicId, TopicName};
@@ -39,9 +39,8 @@ pub struct Heartbeat {
     pub instance: Option<InstanceId>,
     /// The member's subscription. Required when joining; otherwise only set when it changes.
     pub subscription: Option<Subscription>,
-    /// Whose access rules limit the member's topics now. `None`: the broker does not say, or the member may
-    /// read all.
-    pub reader: Option<Principal>,
+    /// Who sends the heartbeat. `None`: the broker does not check access.
+    pub reader: Option<Reader>,
     /// The member's partitions, if they have changed. A joining member has none.
     pub has: Option<Partitions>,
     /// The [`step`](Current::step) of the last assignment that the member has applied; `None` if the member
@@ -78,7 +77,7 @@ pub trait TopicLookup {
     /// The topics that match a pattern; empty if the pattern is not resolved yet.
     fn matching(&self, pattern: &str) -> Arc<BTreeSet<TopicName>>;
     /// Whether the access rules let the principal read a topic. True if there is no access control.
-    fn may_read(&self, _reader: &Principal, _topic: &TopicName) -> bool {
+    fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
         true
     }
 }
@@ -93,6 +92,7 @@ impl Group {
         beat: &Heartbeat,
         now: Timestamp,
     ) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+        self.check_owners(beat)?;
         match beat.epoch {
             MemberEpoch::LEAVE => self.leave(beat, now),
             MemberEpoch::LEAVE_FOR_NOW => self.leave_for_now(beat),
@@ -109,7 +109,27 @@ impl Group {
     ///
     /// Errors: as [`heartbeat`](Self::heartbeat).
     pub fn replace(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+        self.check_owners(beat)?;
         self.join(beat, true)
+    }
+
+    /// Checks that a member, if it exists, does not belong to another principal than the caller.
+    ///
+    /// Errors: `UNKNOWN_MEMBER`. A client that has become another principal joins when its session has ended.
+    pub fn check_owner(&self, member: &str, caller: &Reader) -> Result<(), Refusal> {
+        let owner = self.members.get(member).and_then(|member| member.subscription.reader.as_ref());
+        if caller.is_super_user || owner.is_none_or(|owner| owner.principal == caller.principal) {
+            return Ok(());
+        }
+        let message = "a member with this id belongs to another principal; choose another id";
+        Err(Refusal::field(ErrorCode::UnknownMember, "member_id", message))
+    }
+
+    /// Checks the owners of the member id and of the instance id in a heartbeat.
+    fn check_owners(&self, beat: &Heartbeat) -> Result<(), Refusal> {
+        let Some(caller) = &beat.reader else { return Ok(()) };
+        let by_instance = beat.instance.as_ref().and_then(|instance| self.instances.get(instance));
+        by_instance.into_iter().chain([&beat.member]).try_for_each(|id| self.check_owner(id.as_str(), caller))
     }
 
     fn join(&self, beat: &Heartbeat, replaces: bool) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
@@ -255,8 +275,8 @@ impl Group {
         let is_outdated =
             beat.attempt.zip(current.joined_by).is_some_and(|(said, last)| said.is_no_later_than(last));
         let requested = beat.subscription.as_ref().filter(|_| !is_outdated);
-        // Access control may have been turned on since the member has joined, or the member has another
-        // token.
+        // Access control may have been turned on since the member has joined, or the member has other
+        // roles.
         let has_new_reader =
             requested.is_none() && beat.reader.is_some() && beat.reader != member.subscription.reader;
         let limited = has_new_reader

@@ -3,7 +3,7 @@
 use super::assignor::{Assignor, TopicIdPartition};
 use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::pending::PendingOffsets;
-use crate::access::Principal;
+use crate::access::Reader;
 use crate::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,9 +58,9 @@ pub struct Subscription {
     /// The assignor that the member prefers. The group uses the one that most members prefer.
     #[serde(default)]
     pub assignor: Option<String>,
-    /// Whose access rules limit the topics. `None`: the member may read all topics.
+    /// Whom the member belongs to, and whose access rules limit the topics. `None`: the member may read all topics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader: Option<Principal>,
+    pub reader: Option<Reader>,
 }
 
 /// A member of a group.

@@ -5,7 +5,7 @@ use super::heartbeat::TopicLookup;
 use super::ids::MemberId;
 use super::records::{Change, GroupValue};
 use super::state::{CommittedOffset, Group, Member, Subscription};
-use crate::access::Principal;
+use crate::access::Reader;
 use crate::topic_changes::KnownTopic;
 use crate::{PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ struct Resolved<'a> {
     hash: u64,
 }
 
-type SubscriptionKey<'a> = (&'a BTreeSet<TopicName>, Option<&'a str>, Option<&'a Principal>);
+type SubscriptionKey<'a> = (&'a BTreeSet<TopicName>, Option<&'a str>, Option<&'a Reader>);
 
 /// The existing topics of a subscription that the member may read, with their names.
 fn readable(wish: &Subscription, topics: &(impl TopicLookup + ?Sized)) -> BTreeSet<TopicName> {

@@ -170,6 +170,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             leaderships: Arc::clone(&image.leaderships),
             recovered: image.recovered,
             access: image.access.to_stored(),
+            owners_key: image.owners_key,
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
@@ -245,6 +246,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         leaderships: stored.leaderships,
         recovered: stored.recovered,
         access: AccessImage::from_stored(stored.access),
+        owners_key: stored.owners_key,
     };
     invariants::check(&image)?;
     Ok(image)
@@ -271,6 +273,8 @@ struct StoredImage {
     recovered: MetadataVersion,
     #[serde(default)]
     access: StoredAccess,
+    #[serde(default)]
+    owners_key: Option<[u8; 16]>,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -297,6 +301,8 @@ struct LastFields<'a> {
     recovered: MetadataVersion,
     #[serde(skip_serializing_if = "StoredAccess::is_empty")]
     access: StoredAccess,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owners_key: Option<[u8; 16]>,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {

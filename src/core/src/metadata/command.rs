@@ -110,6 +110,9 @@ pub struct RegisterBroker {
     /// Whether a disk of the broker has lost records that had been flushed.
     #[serde(default)]
     pub damaged: bool,
+    /// Whether the broker refuses clients without a credential and rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_access: bool,
 }
 
 /// A registration of a broker. A command that names an older registration is refused.

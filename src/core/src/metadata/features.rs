@@ -13,6 +13,7 @@
 use super::command::{BrokerRef, Command, CoordinatorRef, FinalizeFeatureLevel, Refusal, Response};
 use super::image::{FEATURE_LEVEL, MetadataImage};
 use crate::ErrorCode;
+use crate::access::{AccessChange, AccessRestore};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -38,6 +39,10 @@ pub const ACCESS_LEVEL: u16 = 6;
 /// The first feature level at which access data is restored from the brokers' saved metadata.
 pub const ACCESS_RESTORE_LEVEL: u16 = 7;
 
+/// The first feature level at which producer ids have owners, and with the right `operate`, roles from identity
+/// providers and principals with spaces.
+pub const OWNERS_LEVEL: u16 = 8;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -48,6 +53,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "a cluster can have 200,000 topics and 1,000,000 partitions instead of 20,000 and 100,000",
     "access rules, roles, tokens, passwords and quotas",
     "access rules, roles, tokens, passwords and quotas are restored from what brokers have",
+    "producer ids belong to a principal; the right to operate; groups of identity providers as roles; names with spaces",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -108,7 +114,7 @@ impl fmt::Display for FeatureLevels {
 
 impl Command {
     /// The first feature level with this command. Older programs cannot read the command.
-    pub const fn needs_level(&self) -> u16 {
+    pub fn needs_level(&self) -> u16 {
         match self {
             Command::InitCluster(_)
             | Command::RegisterBroker(_)
@@ -135,6 +141,11 @@ impl Command {
             Command::UnregisterCoordinator(_) | Command::RenewShardLease(_) => 2,
             Command::BeginLeadership(_) | Command::Recovery(_) => 3,
             Command::HandOverPartitions(_) => HAND_OVER_LEVEL,
+            Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
+                if !changes.iter().all(AccessChange::is_plain) =>
+            {
+                OWNERS_LEVEL
+            }
             Command::ChangeAccess(_) => ACCESS_LEVEL,
             Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,
             // This command comes before the level that it sets. The proposer has checked that every process

@@ -13,6 +13,7 @@
 //! ```
 
 use super::command::{BeginLeadership, Response};
+use super::features::OWNERS_LEVEL;
 use super::image::MetadataImage;
 use super::limits::MAX_LEADERSHIPS;
 use crate::MetadataVersion;
@@ -133,5 +134,14 @@ pub(super) fn begin_leadership(
         leaderships.drain(..=leaderships.len() - MAX_LEADERSHIPS);
     }
     leaderships.push(Leadership { id: command.id, after: before });
+    choose_owners_key(image);
     Response::Done
+}
+
+/// Sets [`MetadataImage::owners_key`] as soon as the feature level allows it. The id of a leadership is random, and
+/// only servers know it.
+pub(super) fn choose_owners_key(image: &mut MetadataImage) {
+    if image.owners_key.is_none() && image.feature_level >= OWNERS_LEVEL {
+        image.owners_key = image.leaderships.last().map(|last| last.id.0);
+    }
 }

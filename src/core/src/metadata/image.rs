@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The newest feature level that this program supports. A feature level guards new commands and changes to
 /// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
 /// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 7;
+pub const FEATURE_LEVEL: u16 = 8;
 
 /// The address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -111,6 +111,9 @@ pub struct BrokerRegistration {
     /// [`MAX_NEEDED_LOG_DIRS`]: super::limits::MAX_NEEDED_LOG_DIRS
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needed_log_dirs: Vec<String>,
+    /// Whether the broker refuses clients without a credential and rights.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_access: bool,
 }
 
 impl BrokerRegistration {
@@ -189,6 +192,7 @@ pub struct MetadataImage {
     /// The version at which the last recovery began.
     pub(super) recovered: MetadataVersion,
     pub(super) access: AccessImage,
+    pub(super) owners_key: Option<[u8; 16]>,
 }
 
 impl MetadataImage {
@@ -215,6 +219,11 @@ impl MetadataImage {
     /// The first producer id that has not been given out yet.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
+    }
+
+    /// The secret with which brokers bind producer ids to their owners. `None` below feature level 8.
+    pub fn owners_key(&self) -> Option<&[u8; 16]> {
+        self.owners_key.as_ref()
     }
 
     /// The endpoints of the controllers, ordered by id.

@@ -99,7 +99,11 @@ pub fn init_producer(known: Option<&TransactionMetadata>, init: Init, now: Times
             Ok(Decision { next: Some(TransactionMetadata { timeout_ms, ..next }), ..WAIT })
         }
         TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-            let next = known.with_next_epoch(TransactionState::Empty, change, fresh, now);
+            let mut next = known.with_next_epoch(TransactionState::Empty, change, fresh, now);
+            if named.is_none() && fresh.has_owner() && !known.producer.id.has_owner() {
+                // Anybody could write with the old id outside of transactions.
+                next.producer = ProducerIdentity::first(fresh);
+            }
             changed(TransactionMetadata { timeout_ms, started_at: Timestamp::NONE, ..next })
         }
     }

@@ -478,7 +478,8 @@ impl SegmentRepair {
         self.log.damage().remove(&self.old.base());
         self.log.check_segment_at(self.old.base());
         self.log.resume_cleaning();
-        let copy = if self.has_dropped { "a copy without the dropped records" } else { "another replica's copy" };
+        let copy =
+            if self.has_dropped { "a copy without the dropped records" } else { "another replica's copy" };
         tracing::info!(
             partition = %self.log.topic_partition(), segment = %self.old.base(), bytes,
             "a damaged segment was replaced by {copy}"

@@ -109,18 +109,25 @@ impl Server {
                     let (media_type, body) = match request.uri().path() {
                         "/.well-known/openid-configuration" => (
                             "application/json",
-                            json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")}),
+                            json!({
+                                "issuer": issuer,
+                                "jwks_uri": format!("{issuer}/keys"),
+                                "access_token_issuer": "http://adfs.example.com/adfs/services/trust",
+                            }),
                         ),
                         _ => ("application/jwk-set+json", json!({"keys": *keys.lock().unwrap()})),
                     };
                     // Like the API server of Kubernetes, it answers only with a type that the client accepts.
-                    let status = if request.headers()["accept"].to_str().unwrap().contains(media_type) {
-                        200
-                    } else {
-                        406
+                    let is_accepted = request.headers()["accept"].to_str().unwrap().contains(media_type);
+                    let answer = match request.uri().path() {
+                        // Some firewalls refuse clients without a name.
+                        _ if !request.headers().contains_key("user-agent") => Response::builder().status(403),
+                        "/moved" => Response::builder()
+                            .status(302)
+                            .header("location", "/.well-known/openid-configuration"),
+                        _ => Response::builder().status(if is_accepted { 200 } else { 406 }),
                     };
-                    let answer =
-                        Response::builder().status(status).body(Full::new(Bytes::from(body.to_string())));
+                    let answer = answer.body(Full::new(Bytes::from(body.to_string())));
                     async move { answer }
                 });
                 let _ = hyper::server::conn::http1::Builder::new()

@@ -125,6 +125,7 @@ mod tests {
                     log_dirs: vec![format!("disk-{id}")],
                     clean_shutdown_epoch: None,
                     damaged: false,
+                    requires_access: false,
                 }),
             );
             let epoch = image.broker(id).unwrap().epoch;

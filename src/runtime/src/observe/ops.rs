@@ -156,7 +156,7 @@ async fn serve(ops: Arc<Ops>, mut incoming: Incoming, shutdown: Shutdown) {
 async fn connection_of(ops: Arc<Ops>, tls: Option<Arc<PortTls>>, connection: Connection) {
     let opened = match &tls {
         Some(tls) => timeout(HEADER_TIMEOUT, tls.accept(connection.io)).await,
-        None => Ok(Ok(Opened { io: connection.io, refusal: None, peer: None })),
+        None => Ok(Ok(Opened::new(connection.io))),
     };
     let (io, refusal) = match opened {
         Ok(Ok(Opened { io, refusal, .. })) => (io, refusal),
@@ -165,10 +165,10 @@ async fn connection_of(ops: Arc<Ops>, tls: Option<Arc<PortTls>>, connection: Con
     };
     let remote = connection.remote;
     let answer = service_fn(move |request: Request<hyper::body::Incoming>| {
-        let ops = Arc::clone(&ops);
+        let (ops, refusal) = (Arc::clone(&ops), refusal.clone());
         async move {
             Ok::<_, Infallible>(match refusal {
-                Some(reason) => refuse(&request, reason),
+                Some(reason) => refuse(&request, &reason),
                 None => ops.answer(request, remote).await,
             })
         }

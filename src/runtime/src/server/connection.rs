@@ -34,7 +34,7 @@ use crate::layers::panic::CatchPanicLayer;
 use crate::layers::stall::StallGuard;
 use crate::layers::trace::TraceLayer;
 use crate::net::Connection;
-use crate::tls::{Opened, PeerName, PortTls};
+use crate::tls::{Opened, PeerName, PortTls, RefusedCertificate};
 
 /// What all connections of a server share.
 pub(super) struct Shared {
@@ -86,10 +86,13 @@ pub(super) async fn serve(
     }));
 
     let open = async {
-        let Opened { io, refusal, peer } = match &tls {
+        let Opened { io, refusal, is_no_server, peer } = match &tls {
             Some(tls) => tls.accept(io).await?,
-            None => Opened { io, refusal: None, peer: None },
+            None => Opened::new(io),
         };
+        if let Some(why) = refusal.as_ref().filter(|_| is_no_server) {
+            shared.trace.metrics().refusals().no_server(remote.map(|remote| remote.ip()), why);
+        }
         Ok::<_, io::Error>(read_preface(io).await?.map(|io| (io, refusal, peer)))
     };
     let opened = tokio::select! {
@@ -131,7 +134,7 @@ pub(super) async fn serve(
             Event::Aged
         }));
     }
-    if let Some(not_after) = peer.as_ref().and_then(|peer| peer.not_after) {
+    if let Some(not_after) = peer.as_ref().and_then(|peer| peer.as_ref().ok()?.not_after) {
         // The client must connect again to show its next certificate.
         events.push(Box::pin(async move {
             wall_clock_reaches(not_after).await;
@@ -258,7 +261,7 @@ fn spread(age: Duration, number: u64) -> Duration {
 struct ConnectionService<S> {
     inner: S,
     info: TcpConnectInfo,
-    peer: Option<PeerName>,
+    peer: Option<Result<PeerName, RefusedCertificate>>,
     admitted: Arc<Admitted>,
     connection: RequestConnection,
     stall: StallGuard,
@@ -286,8 +289,10 @@ where
         let mut request = Request::from_parts(head, body);
         request.extensions_mut().insert(self.info.clone());
         request.extensions_mut().insert(self.connection.clone());
-        if let Some(peer) = &self.peer {
-            request.extensions_mut().insert(peer.clone());
+        match self.peer.clone() {
+            Some(Ok(name)) => drop(request.extensions_mut().insert(name)),
+            Some(Err(refused)) => drop(request.extensions_mut().insert(refused)),
+            None => {}
         }
         if let Some(handshake) = self.admitted.open_handshake() {
             request.extensions_mut().insert(handshake);

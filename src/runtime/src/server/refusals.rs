@@ -19,11 +19,17 @@ pub(crate) enum Limit {
     Handshakes,
     /// The size of a call's headers.
     Headers,
+    /// Only servers may use the port.
+    Servers,
 }
 
 /// All limits, with their names in metrics.
-const LIMITS: [(Limit, &str); 3] =
-    [(Limit::Connections, "connections"), (Limit::Handshakes, "handshakes"), (Limit::Headers, "headers")];
+const LIMITS: [(Limit, &str); 4] = [
+    (Limit::Connections, "connections"),
+    (Limit::Handshakes, "handshakes"),
+    (Limit::Headers, "headers"),
+    (Limit::Servers, "servers"),
+];
 
 /// The refusals of one server.
 #[derive(Debug, Default)]
@@ -37,6 +43,15 @@ impl Refusals {
     /// Counts a refused connection or call. Logs it with its address unless another one was logged a moment
     /// ago.
     pub(crate) fn refused(&self, limit: Limit, address: Option<IpAddr>) {
+        self.note(limit, address, "");
+    }
+
+    /// Like [`refused`](Self::refused), for a peer without the certificate of a server.
+    pub(crate) fn no_server(&self, address: Option<IpAddr>, why: &str) {
+        self.note(Limit::Servers, address, why);
+    }
+
+    fn note(&self, limit: Limit, address: Option<IpAddr>, why: &str) {
         let total = self.counts[limit as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if !self.is_log_due(limit, Instant::now()) {
             return;
@@ -60,6 +75,7 @@ impl Refusals {
             Limit::Headers => {
                 tracing::warn!(address, total, "call refused: its headers are too large");
             }
+            Limit::Servers => tracing::warn!(target: "thalweg_audit", address, total, why, "server refused"),
         }
     }
 
@@ -102,6 +118,6 @@ mod tests {
         refusals.refused(Limit::Handshakes, Some([10, 0, 0, 1].into()));
         refusals.refused(Limit::Headers, None);
         let counts: Vec<_> = refusals.counts().collect();
-        assert_eq!(counts, [("connections", 0), ("handshakes", 2), ("headers", 1)]);
+        assert_eq!(counts, [("connections", 0), ("handshakes", 2), ("headers", 1), ("servers", 0)]);
     }
 }

@@ -36,7 +36,7 @@ where
 pub struct Routes {
     services: Arc<HashMap<&'static str, Box<dyn SharedService>>>,
     /// Why all calls are refused.
-    refusal: Option<&'static str>,
+    refusal: Option<Arc<str>>,
 }
 
 /// Collects the services of a server.
@@ -68,7 +68,7 @@ impl RoutesBuilder {
 impl Routes {
     /// Refuses each call for this reason. Clients in all languages show it. If the connection were closed,
     /// they would show a protocol error.
-    pub(super) fn refusing(reason: &'static str) -> Routes {
+    pub(super) fn refusing(reason: Arc<str>) -> Routes {
         Routes { refusal: Some(reason), ..Routes::default() }
     }
 
@@ -103,8 +103,8 @@ impl Service<Request<Body>> for Routes {
         match name.and_then(|(name, _)| self.services.get(name)) {
             Some(service) => service.call(request),
             None => {
-                let status = match self.refusal {
-                    Some(reason) => Status::failed_precondition(reason),
+                let status = match &self.refusal {
+                    Some(reason) => Status::failed_precondition(&**reason),
                     None => Status::unimplemented("this server has no such service"),
                 };
                 Box::pin(std::future::ready(Ok(crate::layers::status_response(status))))

@@ -18,6 +18,9 @@ pub const DEFAULT_LOG_FILTER: &str = "info";
 /// Libraries that log too much below `warn`. A filter that names one of them overrides this.
 const NOISY_LIBRARIES: &str = "h2=warn,hyper=warn,hyper_util=warn,tower=warn,tonic=warn,sled=warn,raft=warn";
 
+/// The target of the audit log.
+const AUDIT: &str = "thalweg_audit";
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
@@ -78,17 +81,20 @@ pub enum LogError {
 pub struct LogHandle {
     reload: reload::Handle<EnvFilter, Registry>,
     current: Arc<Mutex<String>>,
+    /// The directives for the audit log, which are set at the start.
+    audit: Arc<str>,
 }
 
 impl LogHandle {
-    /// Applies `filter`. If it is invalid, the old filter stays.
+    /// Applies `filter`. If it is invalid, the old filter stays. It does not apply to the audit log.
     pub fn set_filter(&self, filter: &str) -> Result<(), LogError> {
-        let parsed = parse_filter(filter)?;
+        let others: Vec<_> = filter.split(',').filter(|directive| !is_for_audit(directive)).collect();
+        let parsed = parse_filter(&others.join(","), &self.audit)?;
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         self.reload.reload(parsed).map_err(|_| LogError::Gone)?;
         filter.clone_into(&mut current);
         drop(current);
-        tracing::info!(filter, "log filter changed");
+        tracing::info!(target: AUDIT, filter, "log filter changed");
         Ok(())
     }
 
@@ -111,7 +117,9 @@ pub(super) fn install(
     exported: Option<LogLayer>,
 ) -> Result<LogHandle, LogError> {
     let filter = if filter.trim().is_empty() { DEFAULT_LOG_FILTER } else { filter };
-    let (reloadable, reload) = reload::Layer::new(parse_filter(filter)?);
+    let named = filter.split(',').filter(|directive| is_for_audit(directive));
+    let audit = named.fold(format!("{AUDIT}=info"), |all, directive| format!("{all},{directive}"));
+    let (reloadable, reload) = reload::Layer::new(parse_filter(filter, &audit)?);
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr);
     let lines: Box<dyn Layer<_> + Send + Sync> = match format {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
@@ -124,14 +132,19 @@ pub(super) fn install(
         .try_init()
         .map_err(|_| LogError::AlreadySet)?;
     log_panics();
-    Ok(LogHandle { reload, current: Arc::new(Mutex::new(filter.to_owned())) })
+    Ok(LogHandle { reload, current: Arc::new(Mutex::new(filter.to_owned())), audit: audit.into() })
 }
 
-fn parse_filter(filter: &str) -> Result<EnvFilter, LogError> {
+fn is_for_audit(directive: &str) -> bool {
+    directive.trim_start().starts_with(AUDIT)
+}
+
+/// Parses a filter, followed by the directives for the audit log.
+fn parse_filter(filter: &str, audit: &str) -> Result<EnvFilter, LogError> {
     // Later directives override earlier ones for the same target, so the caller's come last.
     let engine = partition_engine(filter);
     EnvFilter::builder()
-        .parse(format!("{NOISY_LIBRARIES},{engine}{filter}"))
+        .parse(format!("{NOISY_LIBRARIES},{engine}{filter},{audit}"))
         .map_err(|error| LogError::Filter { filter: filter.to_owned(), reason: error.to_string() })
 }
 
@@ -160,17 +173,17 @@ mod tests {
 
     #[test]
     fn noisy_libraries_are_limited_unless_the_filter_names_them() {
-        let shown = parse_filter("debug").unwrap().to_string();
+        let shown = parse_filter("debug", "").unwrap().to_string();
         assert!(shown.contains("h2=warn") && shown.contains("debug"), "{shown}");
-        let shown = parse_filter("info,h2=trace").unwrap().to_string();
+        let shown = parse_filter("info,h2=trace", "").unwrap().to_string();
         assert!(shown.contains("h2=trace") && !shown.contains("h2=warn"), "{shown}");
     }
 
     #[test]
     fn a_filter_for_the_broker_includes_the_partition_engine() {
-        let shown = parse_filter("info,thalweg_broker=debug").unwrap().to_string();
+        let shown = parse_filter("info,thalweg_broker=debug", "").unwrap().to_string();
         assert!(shown.contains("thalweg_partition=debug"), "{shown}");
-        let shown = parse_filter("thalweg_broker=debug,thalweg_partition=warn").unwrap().to_string();
+        let shown = parse_filter("thalweg_broker=debug,thalweg_partition=warn", "").unwrap().to_string();
         assert!(
             shown.contains("thalweg_partition=warn") && !shown.contains("thalweg_partition=debug"),
             "{shown}"
@@ -179,7 +192,7 @@ mod tests {
 
     #[test]
     fn invalid_settings_say_what_to_write() {
-        let error = parse_filter("a=b=c").unwrap_err().to_string();
+        let error = parse_filter("a=b=c", "").unwrap_err().to_string();
         assert!(error.contains("a=b=c") && error.contains("debug"), "{error}");
         assert!("xml".parse::<LogFormat>().unwrap_err().to_string().contains("`json`"));
         for format in [LogFormat::Text, LogFormat::Json] {
@@ -197,7 +210,16 @@ mod tests {
         assert!(tracing::enabled!(tracing::Level::DEBUG));
         assert!(handle.set_filter("=,=").is_err());
         assert_eq!(handle.filter(), "debug");
-        handle.set_filter("off").unwrap();
+        for off in [
+            "off",
+            "thalweg_audit=off",
+            "off,thalweg_audit[{principal}]=off",
+            "[{principal}]=off",
+            "thalweg=off",
+        ] {
+            handle.set_filter(off).unwrap();
+            assert!(tracing::event_enabled!(target: AUDIT, tracing::Level::INFO, principal), "{off}");
+        }
         assert!(matches!(init_logging(LogFormat::Text, "info"), Err(LogError::AlreadySet)));
     }
 }

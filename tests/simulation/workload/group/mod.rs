@@ -82,7 +82,12 @@ fn note(
     offsets: &BTreeMap<crate::checker::Partition, i64>,
 ) {
     let at = run_state.now();
-    for (partition, ..) in partitions() {
+    for (partition, topic, _) in partitions() {
+        // A topic that is set aside has no offsets. Members that start after its restore show that they are back.
+        let has_offsets = partitions().any(|(other, of, _)| of == topic && offsets.contains_key(&other));
+        if run_state.sets_aside.get() && !has_offsets {
+            continue;
+        }
         let offset = offsets.get(&partition).copied();
         let read = OffsetRead { group: group.group, partition, asked, at, offset };
         run_state.history.borrow_mut().groups.reads.push(read);

@@ -87,8 +87,11 @@ async fn run(
         return Err(ApiError::invalid("start", "the first message must be start").to_status());
     };
     let (checked, fetch) = check(&node, start)?;
-    let mut guard =
-        node.member_streams.register(checked.options.group.clone(), checked.options.member.clone());
+    let mut guard = node.member_streams.register(
+        checked.options.group.clone(),
+        checked.options.member.clone(),
+        caller.access.principal().cloned(),
+    );
     let mut member = StreamMember::new(Arc::clone(&node), caller, checked, fetch);
     let mut inbound = Some(inbound);
     let mut room = None;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_core::access::Operation::{
-    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
 use thalweg_core::access::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use thalweg_proto::v1;
@@ -294,28 +294,24 @@ pub fn all(name: &str) -> Vec<Call> {
     for method in ["ListTokens", "ListUsers", "ListAccessRules", "ListRoles", "ListQuotas"] {
         calls.push(call("AccessService", method, &[(Describe, Cluster)], empty()));
     }
-    for method in [
-        "ElectLeaders",
-        "ReassignPartitions",
-        "UnregisterCoordinator",
-        "AddVoter",
-        "RemoveVoter",
-        "RestoreSetAside",
-        "DeleteSetAside",
-    ] {
+    let operate = &[(Operate, Cluster)];
+    for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
+        calls.push(call("AdminService", method, operate, empty()));
+    }
+    for method in ["AddVoter", "RemoveVoter", "RestoreSetAside", "DeleteSetAside"] {
         calls.push(call("AdminService", method, alter, empty()));
     }
     for method in ["ListReassignments", "ListSetAside", "DescribeFeatures"] {
         calls.push(call("AdminService", method, &[(Describe, Cluster)], empty()));
     }
     let upgrade = v1::UpgradeFeaturesRequest { validate_only: true, ..Default::default() };
-    calls.push(call("AdminService", "UpgradeFeatures", alter, upgrade));
+    calls.push(call("AdminService", "UpgradeFeatures", operate, upgrade));
     let unknown = v1::DrainBrokerRequest { broker_id: 99, cancel: true };
-    calls.push(call("AdminService", "DrainBroker", alter, unknown));
+    calls.push(call("AdminService", "DrainBroker", operate, unknown));
     calls.push(call(
         "AdminService",
         "UnregisterBroker",
-        alter,
+        operate,
         v1::UnregisterBrokerRequest { broker_id: 99 },
     ));
     let start = v1::FetchStreamStart { format: 1, ..Default::default() };

@@ -60,6 +60,7 @@ impl Rig {
             log_dirs: vec!["d".to_owned()],
             clean_shutdown_epoch: None,
             damaged: false,
+            requires_access: false,
         };
         run(&mut image, Command::RegisterBroker(broker));
         let epoch = image.broker(BrokerId(1)).unwrap().epoch;

@@ -168,6 +168,7 @@ impl Fake {
             log_dirs: vec![format!("dir-{id}")],
             clean_shutdown_epoch: None,
             damaged: false,
+            requires_access: false,
         };
         self.propose(Command::RegisterBroker(register)).unwrap();
         self.unfence(id.get());

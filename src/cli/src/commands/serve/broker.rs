@@ -1,6 +1,6 @@
 //! `thalweg broker` as a server.
 
-use super::{Process, broker_start_error, require_advertise, resolve};
+use super::{Callers, Process, broker_start_error, check_address, require_advertise, resolve};
 use crate::args::BrokerArgs;
 use crate::error::CliError;
 use crate::global::Global;
@@ -26,6 +26,15 @@ pub async fn run(global: &Global, args: BrokerArgs) -> Result<(), CliError> {
 async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(), CliError> {
     let tls = process.tls(args.server.tls, &global.tls)?;
     let config = BrokerConfig { tls, ..config(args).await? };
+    let (tls, advertise) = (config.tls.as_ref(), config.advertise.as_deref());
+    check_address(
+        tls,
+        config.internal_advertise.as_deref().or(advertise),
+        config.internal_listen,
+        Callers::Servers,
+    )?;
+    check_address(tls, advertise, config.listen, Callers::Clients)?;
+    config.data_dirs.iter().for_each(|dir| process.check_private(dir));
     let mut is_ready = false;
     loop {
         let (config, storage) = (config.clone(), Arc::new(OsStorage::new()));

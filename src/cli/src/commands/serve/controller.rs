@@ -1,6 +1,9 @@
 //! `thalweg controller`.
 
-use super::{Process, controller_start_error, ready, require_advertise, resolve, warn_without_tls};
+use super::{
+    Callers, Process, check_address, controller_start_error, ready, require_advertise, resolve,
+    warn_without_tls,
+};
 use crate::args::ControllerArgs;
 use crate::error::CliError;
 use crate::global::Global;
@@ -21,6 +24,12 @@ async fn serve(process: &Process, global: &Global, args: ControllerArgs) -> Resu
     let tls = process.tls(args.server.tls, &global.tls)?;
     let config = ControllerConfig { tls, ..config(args).await? };
     warn_without_tls(config.listen, config.tls.is_some());
+    let own = config.voters.iter().find(|voter| voter.id == config.node_id).map(|voter| &voter.endpoint);
+    let advertise = config.advertise.as_ref().or(own).map(ToString::to_string);
+    let callers =
+        if config.voters.len() > 1 || config.join { Callers::Servers } else { Callers::SomeServers };
+    check_address(config.tls.as_ref(), advertise.as_deref(), config.listen, callers)?;
+    process.check_private(&config.data_dir);
     let controller =
         Controller::start(config, process.shutdown.clone()).await.map_err(controller_start_error)?;
     controller.observe(&process.metrics);

@@ -1,6 +1,8 @@
 //! `thalweg coordinator`.
 
-use super::{Process, coordinator_start_error, require_advertise, resolve, warn_without_tls};
+use super::{
+    Callers, Process, check_address, coordinator_start_error, require_advertise, resolve, warn_without_tls,
+};
 use crate::args::CoordinatorArgs;
 use crate::error::CliError;
 use crate::global::Global;
@@ -23,6 +25,7 @@ async fn serve(process: &Process, global: &Global, args: CoordinatorArgs) -> Res
     let tls = process.tls(args.server.tls, &global.tls)?;
     let config = CoordinatorConfig { tls, ..config(args).await? };
     warn_without_tls(config.listen, config.tls.is_some());
+    check_address(config.tls.as_ref(), config.advertise.as_deref(), config.listen, Callers::Servers)?;
     let mut is_ready = false;
     loop {
         let (config, id) = (config.clone(), config.node_id);

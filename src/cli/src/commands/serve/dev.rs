@@ -2,7 +2,8 @@
 //! servers, by default one controller, one broker and one coordinator.
 
 use super::{
-    Process, broker_start_error, controller_start_error, coordinator_start_error, print_status, resolve,
+    Callers, Process, broker_start_error, check_address, controller_start_error, coordinator_start_error,
+    print_status, resolve,
 };
 use crate::args::DevArgs;
 use crate::error::CliError;
@@ -12,7 +13,7 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_broker::{Broker, BrokerConfig, BrokerHandle, WallClock};
+use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, WallClock};
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;
@@ -129,7 +130,7 @@ struct Nodes {
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: DevArgs) -> Result<(), CliError> {
     // Damage is logged as an error, so the end of its repair must show too.
-    let log_level = "warn,thalweg_audit=info,thalweg_log::log::damage=info";
+    let log_level = "warn,thalweg_log::log::damage=info";
     let process = Process::begin("thalweg-dev", &args.server, Some(&args.access), &global.tls, log_level)?;
     let served = serve(&process, global, args).await;
     process.end().await;
@@ -139,6 +140,13 @@ pub async fn run(global: &Global, args: DevArgs) -> Result<(), CliError> {
 async fn serve(process: &Process, global: &Global, args: DevArgs) -> Result<(), CliError> {
     let tls = process.tls(args.server.tls, &global.tls)?;
     let listen = resolve("--listen", &args.listen).await?;
+    // The nodes reach each other on the loopback address, and the brokers at their advertised host.
+    let advertise = args.advertise.as_ref().map(ToString::to_string);
+    for host in [None, advertise.as_deref()] {
+        check_address(tls.as_ref(), host, (Ipv4Addr::LOCALHOST, 0).into(), Callers::Servers)?;
+    }
+    check_address(tls.as_ref(), advertise.as_deref(), to_loopback(listen), Callers::Clients)?;
+    process.check_private(&args.data_dir);
     let mut nodes = Nodes::default();
     let started = tokio::select! {
         started = nodes.start(&args, listen, tls.as_ref()) => started,
@@ -319,7 +327,7 @@ async fn start_brokers(
     shutdown: &Shutdown,
     started: &mut Vec<BrokerHandle>,
 ) -> Result<(), CliError> {
-    let access = args.access.config()?;
+    let access = AccessConfig { ignores_other_brokers: true, ..args.access.config()? };
     for index in 0..brokers {
         let port = match listen.port() {
             0 => 0,

@@ -147,7 +147,9 @@ async fn find(
         again.iter().any(same)
     };
     open.retain(|one| one.owner.is_some() || is_still_open(one));
-    gaps.extend(missing_shards.iter().map(|shard| format!("no coordinator serves {TRANSACTIONS_TOPIC}-{shard}")));
+    gaps.extend(
+        missing_shards.iter().map(|shard| format!("no coordinator serves {TRANSACTIONS_TOPIC}-{shard}")),
+    );
     // A broker of an older version cuts the list without saying so.
     let is_complete = listed.len() < MAX_LISTED && missing_shards.is_empty();
     open.iter_mut().for_each(|one| one.hangs = is_complete && one.owner.is_none());
@@ -282,6 +284,9 @@ mod tests {
         let open =
             Open { topic: "t".into(), partition: 2, producer, first_offset: 9, owner: None, hangs: true };
         let state = &rows(&[open], Timestamp(0))[1][7];
-        assert!(state.ends_with("resolve --producer-id 7 --producer-epoch 3 --outcome commit|abort"), "{state}");
+        assert!(
+            state.ends_with("resolve --producer-id 7 --producer-epoch 3 --outcome commit|abort"),
+            "{state}"
+        );
     }
 }

@@ -47,6 +47,7 @@ pub(super) fn register(image: &mut MetadataImage, command: &RegisterBroker) -> R
         in_controlled_shutdown: false,
         draining: before.as_ref().is_some_and(|before| before.draining),
         needed_log_dirs: Vec::new(),
+        requires_access: command.requires_access,
     };
     put(image, registration.clone());
     if let Some(before) = before {

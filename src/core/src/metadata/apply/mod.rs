@@ -20,6 +20,7 @@ use super::features::{self, TRANSACTIONS_LEVEL};
 use super::history;
 use super::image::{BrokerRegistration, FEATURE_LEVEL, MetadataImage, PartitionImage, TopicImage};
 use super::limits::{MAX_CLUSTER_ID_LEN, MAX_PRODUCER_ID_BLOCK};
+use crate::access::AccessRestore;
 use crate::{BrokerId, ErrorCode, MetadataVersion, PartitionId, ProducerId, TopicName};
 use std::sync::Arc;
 
@@ -72,12 +73,32 @@ pub fn apply(
         Command::Recovery(command) => recovery::recover(image, command),
         Command::HandOverPartitions(command) => hand_over::hand_over(image, command),
         Command::ChangeAccess(changes) => image.access.change(index, changes).map(|()| Response::Done),
-        Command::RestoreAccess(step) => image.access.restore(index, step).map(|()| Response::Done),
+        Command::RestoreAccess(step) => restore_access(image, index, step),
     }
+}
+
+fn restore_access(
+    image: &mut MetadataImage,
+    index: MetadataVersion,
+    step: &AccessRestore,
+) -> Result<Response, Refusal> {
+    let was_restoring = image.access.restoring().is_some();
+    image.access.restore(index, step)?;
+    if let AccessRestore::Part { owners_key: Some(key), .. } = step
+        && was_restoring
+        && image.owners_key.is_some()
+    {
+        image.owners_key = Some(*key);
+    }
+    Ok(Response::Done)
 }
 
 fn finalize_level(image: &mut MetadataImage, command: &FinalizeFeatureLevel) -> Result<Response, Refusal> {
     let done = features::apply_level(image, command)?;
+    history::choose_owners_key(image);
+    if image.feature_level >= features::OWNERS_LEVEL {
+        image.access.respell(image.version);
+    }
     // A topic of transactions that was restored below this level has no leases yet. Below the level, the
     // image must be the one that older controllers compute.
     if image.feature_level >= TRANSACTIONS_LEVEL {

@@ -39,7 +39,13 @@ fn founded(leadership: u32) -> Cluster {
 fn parts(saved: &Cluster) -> Vec<Command> {
     let (copy, parts) = (saved.image.access().stamp(), saved.image.access().parts());
     let count = u32::try_from(parts.len()).unwrap();
-    let part = |(index, changes)| AccessRestore::Part { copy, index, is_last: index + 1 == count, changes };
+    let part = |(index, changes)| AccessRestore::Part {
+        copy,
+        index,
+        is_last: index + 1 == count,
+        changes,
+        owners_key: saved.image.owners_key().copied(),
+    };
     (0..count).zip(parts).map(part).map(Command::RestoreAccess).collect()
 }
 

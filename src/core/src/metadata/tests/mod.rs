@@ -178,6 +178,7 @@ pub(super) fn registration(id: i32, incarnation: u8) -> RegisterBroker {
         log_dirs: vec![format!("disk-of-{id}")],
         clean_shutdown_epoch: None,
         damaged: false,
+        requires_access: false,
     }
 }
 

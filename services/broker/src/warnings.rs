@@ -1,0 +1,75 @@
+//! The security warnings of `cluster health`: unsafe settings, certificates that end soon, and identity providers
+//! that do not answer.
+
+use crate::node::Node;
+use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use thalweg_runtime::tls::Expiry;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+/// How often the certificates of controllers and coordinators are looked at.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// Time limit for one look.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// When the certificates of controllers and coordinators end. Other brokers report their own.
+#[derive(Debug, Default)]
+pub struct OtherCertificates(ArcSwap<Vec<Expiry>>);
+
+/// The warnings of this broker, one sentence each.
+pub fn of_broker(node: &Node) -> Vec<String> {
+    let mut warnings: Vec<_> = node.config.security_warnings().into_iter().map(str::to_owned).collect();
+    let (now, me) = (SystemTime::now(), node.config.node_id);
+    let own =
+        node.config.tls.iter().flat_map(|tls| tls.client().expiries()).filter_map(|own| own.warning(now));
+    let providers = node.config.access.oidc.iter().flat_map(|providers| providers.problems());
+    let providers =
+        providers.map(|problem| format!("the keys of an identity provider cannot be fetched: {problem}"));
+    warnings.extend(own.chain(providers).map(|warning| format!("broker {me}: {warning}")));
+    warnings
+}
+
+/// The warnings about the certificates of controllers and coordinators.
+pub fn of_other_servers(node: &Node) -> Vec<String> {
+    node.other_certificates.0.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
+}
+
+/// Connects to each controller and coordinator from time to time, to see its present certificate.
+pub async fn watch_certificates(node: Arc<Node>) {
+    let watching = async {
+        let Some(tls) = node.config.tls.as_ref().map(|tls| tls.client()) else {
+            return std::future::pending().await;
+        };
+        loop {
+            let image = node.engine.metadata.snapshot();
+            let controllers =
+                image.controllers().map(|(id, endpoint)| (format!("controller {id}"), endpoint.to_string()));
+            let coordinators = image.coordinators().filter(|one| !one.fenced);
+            let coordinators =
+                coordinators.map(|one| (format!("coordinator {}", one.id), one.endpoint.to_string()));
+            let servers: Vec<_> = controllers.chain(coordinators).collect();
+            drop(image);
+            let look = async |(name, address): (String, String)| {
+                let what = format!("the certificate of {name}");
+                let seen =
+                    timeout(CHECK_TIMEOUT, tls.expiry_of(&address, &what, || TcpStream::connect(&address)))
+                        .await;
+                // Other checks report a server that cannot be reached.
+                seen.ok()?.ok()?
+            };
+            let mut seen: Vec<_> =
+                join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
+            // Servers often share one certificate.
+            seen.retain(|other| tls.expiries().iter().all(|own| own.at != other.at));
+            node.other_certificates.0.store(Arc::new(seen));
+            sleep(CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = watching => {}
+        () = node.engine.shutdown.triggered() => {}
+    }
+}

@@ -1,0 +1,68 @@
+//! [`Reader`]: a caller, with what decides its rights apart from the metadata.
+
+use super::Principal;
+use serde::{Deserialize, Serialize};
+
+/// A caller, with what only its credential and its broker know. A group stores it with each member, which then
+/// belongs to this principal and gets only the topics that it may read.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub struct Reader {
+    /// Who calls.
+    pub principal: Principal,
+    /// The roles that the caller's identity provider gives it.
+    pub roles: Vec<Principal>,
+    /// Whether no rule applies to the caller.
+    pub is_super_user: bool,
+}
+
+impl From<Principal> for Reader {
+    fn from(principal: Principal) -> Reader {
+        Reader { principal, roles: Vec::new(), is_super_user: false }
+    }
+}
+
+/// Programs below feature level 8 read only the first form.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Stored {
+    Plain(Principal),
+    Full { principal: Principal, roles: Vec<Principal>, is_super_user: bool },
+}
+
+impl From<Stored> for Reader {
+    fn from(stored: Stored) -> Reader {
+        match stored {
+            Stored::Plain(principal) => principal.into(),
+            Stored::Full { principal, roles, is_super_user } => Reader { principal, roles, is_super_user },
+        }
+    }
+}
+
+impl From<Reader> for Stored {
+    fn from(Reader { principal, roles, is_super_user }: Reader) -> Stored {
+        if roles.is_empty() && !is_super_user {
+            return Stored::Plain(principal);
+        }
+        Stored::Full { principal, roles, is_super_user }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::msgpack;
+
+    #[test]
+    fn a_plain_reader_is_stored_as_its_name_and_others_keep_their_roles() {
+        let plain = Reader::from(Principal::user("a").unwrap());
+        let full = Reader { roles: vec![Principal::role("Domain Admins").unwrap()], ..plain.clone() };
+        let stored = [plain, full].map(|reader| {
+            let mut bytes = Vec::new();
+            msgpack::write(&mut bytes, &reader);
+            assert_eq!(msgpack::read::<Reader>(&bytes).unwrap().0, reader);
+            bytes
+        });
+        assert_eq!(stored[0], b"\xa6user:a");
+    }
+}
