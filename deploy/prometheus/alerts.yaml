@@ -238,3 +238,11 @@ groups:
           summary: "One Produce call in a hundred takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }}"
           description: Usually a disk is slow, or a follower delays the high watermark.
           runbook: docs/runbooks/slow-produce.md
+      - alert: ThalwegCertificateExpires
+        expr: thalweg_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: After that, nobody can open a connection to this server. thalweg cluster health names the certificate.
+          runbook: docs/runbooks/certificate-expires.md

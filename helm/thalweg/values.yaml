@@ -63,8 +63,8 @@ tls:
   existingSecret: ""
   # -- Certificates from cert-manager.
   certManager:
-    # -- The issuer, for example {name: thalweg-ca, kind: Issuer}. Use an issuer for Thalweg alone: whoever gets a
-    # certificate for servers from it may do everything. It must sign names inside the Kubernetes cluster, and add its CA
+    # -- The issuer, for example {name: thalweg-ca, kind: Issuer}. Whoever gets a certificate with
+    # one of `serverNames` from it may do everything. It must sign names inside the Kubernetes cluster, and add its CA
     # as ca.crt. Empty: the chart creates a CA and a certificate, which are valid for 10 years.
     issuerRef: {}
     # -- How long a certificate is valid.
@@ -73,6 +73,13 @@ tls:
     renewBefore: 720h
   # -- Additional host names and IP addresses of the brokers, for example those of a load balancer.
   extraNames: []
+  # -- The names that make a certificate a server's. Empty: the names of this release's pods.
+  serverNames: []
+  # -- A Secret with further CAs (ca.crt) that sign the certificates of clients, and never those of servers.
+  clientCaSecret: ""
+  # -- A Secret with a certificate for the clients' port (tls.crt, tls.key), for example of a public CA. Clients that
+  # use one of its names get it.
+  publicSecret: ""
 
 # -- Access control: who may do what (docs/guides/access-control.md).
 accessControl:
@@ -97,6 +104,16 @@ accessControl:
     # -- Whether the brokers fetch the keys from this cluster's API server, with their own service account and the
     # cluster's CA. Leave it off for a public issuer, as on EKS, GKE and AKS.
     useServiceAccount: false
+    # -- A Secret with the CA of the provider's certificate (ca.crt). Empty: the public CAs. The file is
+    # /etc/thalweg-oidc-ca/ca.crt.
+    caSecret: ""
+    # -- The claim that names the caller. Empty: sub.
+    principalClaim: ""
+    # -- The claim whose groups are roles of the caller. Empty: none.
+    groupsClaim: ""
+    # -- Further providers, with the settings of --oidc-providers. For example
+    # [{name: people, issuer: "https://login.example.com", groups-claim: groups}].
+    providers: []
 
 # -- Controllers store the cluster metadata and elect partition leaders.
 controller:

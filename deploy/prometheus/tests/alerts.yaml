@@ -231,3 +231,17 @@ tests:
               description: Records get wrong times, and may be kept for too long.
               runbook: docs/runbooks/wrong-clock.md
       - {eval_time: 30m, alertname: ThalwegWrongClock}
+  - name: a certificate ends within 14 days
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_tls_certificate_expiry_timestamp_seconds{instance="a"}', values: '87000x20'}
+      - {series: 'thalweg_tls_certificate_expiry_timestamp_seconds{instance="b"}', values: '1300000x20'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ThalwegCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A certificate of a expires in 1d 0h 0m 0s
+              description: After that, nobody can open a connection to this server. thalweg cluster health names the certificate.
+              runbook: docs/runbooks/certificate-expires.md

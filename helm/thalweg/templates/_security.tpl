@@ -116,6 +116,19 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if $isServer -}}
 {{- $env = append $env (dict "name" "THALWEG_TLS_CERT_FILE" "value" "/etc/thalweg-tls/tls.crt") -}}
 {{- $env = append $env (dict "name" "THALWEG_TLS_KEY_FILE" "value" "/etc/thalweg-tls/tls.key") -}}
+{{- $names := list -}}
+{{- range $kind := list "controller" "broker" "coordinator" -}}
+{{- $names = append $names (printf "*.%s-%s.%s.svc.%s" (include "thalweg.fullname" $.root) $kind $.root.Release.Namespace $.root.Values.clusterDomain) -}}
+{{- end -}}
+{{- $env = append $env (dict "name" "THALWEG_TLS_SERVER_NAMES" "value" (join "," ((.root.Values.tls | default dict).serverNames | default $names))) -}}
+{{- $secrets := include "thalweg.optionalSecrets" . | fromJson -}}
+{{- if index $secrets "client-ca" -}}
+{{- $env = append $env (dict "name" "THALWEG_TLS_CLIENT_CA_FILE" "value" "/etc/thalweg-client-ca/ca.crt") -}}
+{{- end -}}
+{{- if $secrets.public -}}
+{{- $env = append $env (dict "name" "THALWEG_TLS_PUBLIC_CERT_FILE" "value" "/etc/thalweg-public/tls.crt") -}}
+{{- $env = append $env (dict "name" "THALWEG_TLS_PUBLIC_KEY_FILE" "value" "/etc/thalweg-public/tls.key") -}}
+{{- end -}}
 {{- if .root.Values.metrics.enabled -}}
 {{- /* The probes of Kubernetes cannot use TLS. */ -}}
 {{- $env = append $env (dict "name" "THALWEG_METRICS_TLS" "value" "permissive") -}}
@@ -129,10 +142,23 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- with (.root.Values.accessControl | default dict).superUsers -}}
 {{- $env = append $env (dict "name" "THALWEG_SUPER_USERS" "value" (join "," .)) -}}
 {{- end -}}
+{{- $oidc := (.root.Values.accessControl | default dict).oidc | default dict -}}
 {{- with $security.oidc.issuer -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_ISSUER" "value" .) -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_AUDIENCE" "value" $security.oidc.audience) -}}
+{{- with $oidc.principalClaim -}}{{- $env = append $env (dict "name" "THALWEG_OIDC_PRINCIPAL_CLAIM" "value" .) -}}{{- end -}}
+{{- with $oidc.groupsClaim -}}{{- $env = append $env (dict "name" "THALWEG_OIDC_GROUPS_CLAIM" "value" .) -}}{{- end -}}
+{{- if and $oidc.caSecret (not $security.oidc.useServiceAccount) -}}
+{{- $env = append $env (dict "name" "THALWEG_OIDC_CA_FILE" "value" "/etc/thalweg-oidc-ca/ca.crt") -}}
 {{- end -}}
+{{- end -}}
+{{- $providers := list -}}
+{{- range $oidc.providers -}}
+{{- $settings := list -}}
+{{- range $key, $value := . -}}{{- $settings = append $settings (printf "%s=%s" $key $value) -}}{{- end -}}
+{{- $providers = append $providers (join " " $settings) -}}
+{{- end -}}
+{{- with $providers -}}{{- $env = append $env (dict "name" "THALWEG_OIDC_PROVIDERS" "value" (join "," .)) -}}{{- end -}}
 {{- if $security.oidc.useServiceAccount -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_CA_FILE" "value" "/etc/thalweg-oidc/ca.crt") -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_TOKEN_FILE" "value" "/etc/thalweg-oidc/token") -}}
@@ -148,6 +174,22 @@ Environment variables for TLS and the administrator's token. Commands in the pod
   value: {{ .value | quote }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* The optional Secrets of a pod as JSON, by the end of their folder's name. */}}
+{{- define "thalweg.optionalSecrets" -}}
+{{- $security := include "thalweg.security" .root | fromJson -}}
+{{- $secrets := dict -}}
+{{- if and (has .kind (list "controller" "broker" "coordinator")) (ne $security.tls.mode "off") -}}
+{{- with (.root.Values.tls | default dict).clientCaSecret -}}{{- $_ := set $secrets "client-ca" . -}}{{- end -}}
+{{- end -}}
+{{- if and (eq .kind "broker") (ne $security.tls.mode "off") -}}
+{{- with (.root.Values.tls | default dict).publicSecret -}}{{- $_ := set $secrets "public" . -}}{{- end -}}
+{{- end -}}
+{{- if and (eq .kind "broker") (ne $security.access.mode "off") -}}
+{{- with dig "oidc" "caSecret" "" (.root.Values.accessControl | default dict) -}}{{- $_ := set $secrets "oidc-ca" . -}}{{- end -}}
+{{- end -}}
+{{- $secrets | toJson -}}
 {{- end -}}
 
 {{/* Mounts for the files of thalweg.securityEnv. They are folders, because files that are mounted with subPath never change. */}}
@@ -166,6 +208,11 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if and $security.oidc.useServiceAccount (eq .kind "broker") }}
 - name: thalweg-oidc
   mountPath: /etc/thalweg-oidc
+  readOnly: true
+{{- end }}
+{{- range $name, $_ := include "thalweg.optionalSecrets" . | fromJson }}
+- name: thalweg-{{ $name }}
+  mountPath: /etc/thalweg-{{ $name }}
   readOnly: true
 {{- end }}
 {{- end -}}
@@ -202,6 +249,17 @@ Environment variables for TLS and the administrator's token. Commands in the pod
           items:
             - key: ca.crt
               path: ca.crt
+{{- end }}
+{{- range $name, $secret := include "thalweg.optionalSecrets" . | fromJson }}
+- name: thalweg-{{ $name }}
+  secret:
+    secretName: {{ $secret | quote }}
+    {{- if hasSuffix "-ca" $name }}
+    # The Secret may also have the key of the CA.
+    items:
+      - key: ca.crt
+        path: ca.crt
+    {{- end }}
 {{- end }}
 {{- end -}}
 
