@@ -57,20 +57,25 @@ impl Router {
         Router { shared: Arc::new(shared) }
     }
 
+    /// Refuses a call that a controller of another cluster has forwarded to the address of its leader.
+    pub fn check_cluster<T>(&self, request: &Request<T>) -> Result<(), ApiError> {
+        let theirs = request.metadata().get(FORWARDED).map(|cluster| cluster.to_str().unwrap_or_default());
+        match (theirs.filter(|cluster| !cluster.is_empty()), self.shared.quorum.published().cluster_id()) {
+            (Some(theirs), Some(ours)) if theirs != &*ours.0 => {
+                let message =
+                    format!("this controller is of cluster {ours}, not {theirs}; it leads nobody there");
+                Err(ApiError::new(ErrorCode::ControllerNotAvailable, message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Decides where the call is served.
     ///
     /// Errors: `CONTROLLER_NOT_AVAILABLE` if no leader is known, or if the call was forwarded here and this
     /// controller does not lead.
     pub async fn route<T>(&self, request: Request<T>) -> Result<Route<T>, ApiError> {
-        let ours = self.shared.quorum.published().image().cluster_id().map(ToString::to_string);
-        let theirs = request.metadata().get(FORWARDED).map(|cluster| cluster.to_str().unwrap_or_default());
-        if let (Some(theirs), Some(ours)) = (theirs.filter(|cluster| !cluster.is_empty()), &ours)
-            && theirs != ours
-        {
-            let message =
-                format!("this controller is of cluster {ours}, not {theirs}; it leads nobody there");
-            return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
-        }
+        self.check_cluster(&request)?;
         let mut status = self.shared.quorum.status();
         let leads = |status: &RaftStatus| status.role == Role::Leader;
         if leads(&status.borrow()) {
@@ -90,6 +95,7 @@ impl Router {
             .map_or(PROPOSE_TIMEOUT, |deadline| deadline.remaining());
         let mut forwarded = Request::new(request.into_inner());
         // A cluster id consists of visible ASCII characters, so it is a valid value.
+        let ours = self.shared.quorum.published().cluster_id().map(ToString::to_string);
         let cluster = MetadataValue::try_from(ours.unwrap_or_default());
         forwarded.metadata_mut().insert(FORWARDED, cluster.unwrap_or(MetadataValue::from_static("")));
         forwarded.set_timeout(timeout);

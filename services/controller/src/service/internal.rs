@@ -358,6 +358,8 @@ impl ControllerService for Internal {
         &self,
         request: Request<wire::DescribeQuorumRequest>,
     ) -> Result<Response<wire::DescribeQuorumResponse>, Status> {
+        // The answer "other history" would stop the caller.
+        self.router.check_cluster(&request)?;
         let asked = request.get_ref().clone();
         let silent_voters = if asked.silent_voters { self.silent_voters(request).await } else { Vec::new() };
         let image = match asked.current {

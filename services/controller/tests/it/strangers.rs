@@ -4,7 +4,9 @@ use crate::group::{Group, code, settled, until};
 use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::deliver_request::Kind;
 use thalweg_proto::internal::v1::raft_service_client::RaftServiceClient;
-use thalweg_proto::internal::v1::{DeliverRequest, FoundingVoter, MessageChunk, RaftHello};
+use thalweg_proto::internal::v1::{
+    DeliverRequest, DescribeQuorumRequest, FoundingVoter, MessageChunk, RaftHello,
+};
 use thalweg_proto::v1;
 use tonic::Status;
 
@@ -101,6 +103,25 @@ async fn a_controller_with_a_folder_of_another_cluster_is_refused() {
     let ours = group.image_in_the_end(1).await;
     assert_ne!(theirs.cluster_id(), ours.cluster_id());
     assert!(group.image_in_the_end(3).await.topic("events").is_none(), "the two never mix");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_does_not_judge_the_history_of_another_cluster() {
+    let group = Group::start(&[1]).await;
+    group.register(1, 0).await;
+    let ours = group.image_in_the_end(1).await.cluster_id().unwrap().to_string();
+    let ask = async |cluster: &str| {
+        let mut request = tonic::Request::new(DescribeQuorumRequest {
+            current: true,
+            known_version: 2,
+            known_leadership_id: vec![7; 16].into(),
+            ..Default::default()
+        });
+        request.metadata_mut().insert("thalweg-forwarded", cluster.parse().unwrap());
+        group.internal(1).describe_quorum(request).await
+    };
+    assert!(ask(&ours).await.unwrap().into_inner().other_history);
+    assert_eq!(code(&ask("other").await.unwrap_err()), ErrorCode::ControllerNotAvailable);
 }
 
 #[tokio::test(flavor = "multi_thread")]
