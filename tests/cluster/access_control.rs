@@ -308,6 +308,24 @@ fn commands_use_the_address_and_the_token_of_a_profile() {
 }
 
 #[test]
+fn a_member_says_that_it_has_lost_its_right() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "events", "--partitions", "1"]);
+    secured.admin(&["acl", "add", "billing", "read", "events", "group:billing"]);
+    secured.user("billing");
+    secured.by("admin", &["produce", "events"]).input("one\n").run().ok();
+    let (bootstrap, file) = (secured.dev.addr().to_string(), secured.token_file("billing"));
+    let connect = ["--bootstrap", bootstrap.as_str(), "--token-file", &file];
+    let consume = ["consume", "events", "--group", "billing", "--from-beginning"];
+    let mut member = RunningCommand::start(&[&consume[..], &connect].concat());
+    assert_eq!(member.line(), b"one");
+    secured.admin(&["acl", "remove", "billing", "read", "events"]);
+    eventually("the member names the cause", || {
+        member.stderr_text().contains("no right to read").then_some(())
+    });
+}
+
+#[test]
 fn running_commands_take_a_new_token_at_once_and_end_soon_without_one() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events", "--partitions", "1"]);

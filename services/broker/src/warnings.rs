@@ -60,10 +60,7 @@ pub async fn watch_certificates(node: Arc<Node>) {
                 // Other checks report a server that cannot be reached.
                 seen.ok()?.ok()?
             };
-            let mut seen: Vec<_> =
-                join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
-            // Servers often share one certificate.
-            seen.retain(|other| tls.expiries().iter().all(|own| own.at != other.at));
+            let seen = join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
             node.other_certificates.0.store(Arc::new(seen));
             sleep(CHECK_INTERVAL).await;
         }

@@ -92,7 +92,7 @@ fn no_role_of_the_manual_gains_a_right() {
                 .replace("BOSS_TOKEN", &boss_token)
                 .replace("FILE", &file);
             let said = run(&me, &attempt);
-            let is_denied = ["has no right to", "only a super user", "that the caller does not have"];
+            let is_denied = ["has no right to", "only a super user", "that the caller lacks"];
             // Whoever has all rights on the cluster may write that down again.
             let is_own = attempt.ends_with("all cluster") && said.code == 0;
             assert!(

@@ -72,7 +72,7 @@ impl AccessHandler {
                     format!("only a super user may make changes for {user}")
                 }
                 Overreach::Right(rule) => format!(
-                    "the change concerns a right that the caller does not have; it would need: {rule}"
+                    "the change, or the user or role that it affects, has a right that the caller lacks; it would need: {rule}"
                 ),
             })
         })

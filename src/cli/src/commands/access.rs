@@ -157,6 +157,11 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
                         None => "no rule allows it".to_owned(),
                     };
                     print_line(&format!("{decision}: {why}"))?;
+                    if principal.as_str().starts_with("oidc:") {
+                        eprintln!(
+                            "note: the groups of a provider count only if the command has this user's token"
+                        );
+                    }
                 }
                 OutputFormat::Json => {
                     let rule = answer.rule.as_ref().map(rule_json);

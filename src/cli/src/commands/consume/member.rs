@@ -14,9 +14,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use thalweg_client::{
     Chunk, Client, CommitError, Consumer, ConsumerConfig, ConsumerError, OffsetAndMetadata, OffsetReset,
-    Rebalance, RebalanceListener,
+    Rebalance, RebalanceListener, proto,
 };
+use thalweg_core::access::{Operation, ResourceType};
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
 use tokio::task::yield_now;
 
 /// Time limit of the last commit, and then of leaving the group.
@@ -170,7 +172,9 @@ impl Member {
             {
                 return Ok(());
             }
-            warnings.check(&self.consumer);
+            if warnings.check(&self.consumer) {
+                explain_idling(client, &args.topics).await;
+            }
             let Some(idle) = idle else { continue };
             match quiet {
                 Some(quiet) if quiet >= idle => {
@@ -314,7 +318,8 @@ impl Warnings {
         }
     }
 
-    fn check(&mut self, consumer: &Consumer) {
+    /// Warns of a lasting failure. Returns `true` once when the member has been without partitions for a while.
+    fn check(&mut self, consumer: &Consumer) -> bool {
         match consumer.last_failure() {
             None => self.warned &= self.failing_since.take().is_none(),
             Some(why) if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER => {
@@ -324,17 +329,34 @@ impl Warnings {
         }
         if !consumer.assignment().is_empty() || consumer.member_epoch().is_none() {
             (self.empty_since, self.idles) = (None, false);
-            return;
+            return false;
         }
         let since = *self.empty_since.get_or_insert_with(Instant::now);
-        if !self.idles && since.elapsed() >= IDLE_NOTICE_AFTER {
-            eprintln!(
-                "idle: there are more members than partitions; this member gets partitions when another member leaves or partitions are added: \
-                 see thalweg topic list. With access control, the right to read the topics may be gone: see thalweg acl check"
-            );
-            self.idles = true;
+        since.elapsed() >= IDLE_NOTICE_AFTER && !std::mem::replace(&mut self.idles, true)
+    }
+}
+
+/// Prints why a member has no partitions.
+async fn explain_idling(client: &Client, topics: &[String]) {
+    let admin = client.admin();
+    for topic in topics {
+        let check = admin.check_access(proto::CheckAccessRequest {
+            principal: String::new(),
+            operation: operation_to_proto(Operation::Read).into(),
+            resource_type: resource_type_to_proto(ResourceType::Topic).into(),
+            resource_name: topic.clone(),
+        });
+        // Without access control, the question is refused.
+        let Ok(Ok(answer)) = tokio::time::timeout(WARN_AFTER, check).await else { break };
+        if !answer.allowed {
+            eprintln!("warning: this member has no right to read topic {topic}; it waits until it has");
+            return;
         }
     }
+    eprintln!(
+        "idle: there are more members than partitions; this member gets partitions when another member leaves or partitions are added: \
+         see thalweg topic list"
+    );
 }
 
 /// The printer and the printed positions, shared with the rebalance listener.
