@@ -5,7 +5,7 @@
 #[allow(dead_code, reason = "the operator's own tests use more of it")]
 mod fake_api;
 
-use crate::harness::{Cluster, ContinuousProducer, Dev, Pace, Server, Setup, eventually};
+use crate::harness::{Certificates, Cluster, ContinuousProducer, Dev, Pace, Server, Setup, eventually};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fake_api::FakeApi;
@@ -233,12 +233,20 @@ fn a_user_has_a_token_and_rights_until_its_resource_is_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let admin = folder.path().join("admin").to_str().unwrap().to_owned();
     std::fs::write(&admin, "the-token-of-the-administrator").unwrap();
+    // The operator sends its token only with TLS.
+    let files = Certificates::new();
+    let ca = files.path("ca.crt");
     let dev = Dev::start_with_variables(vec![
+        ("THALWEG_TLS", "permissive".to_owned()),
+        ("THALWEG_TLS_CA_FILE", ca.clone()),
+        ("THALWEG_TLS_CERT_FILE", files.path("localhost.crt")),
+        ("THALWEG_TLS_KEY_FILE", files.path("localhost.key")),
         ("THALWEG_ACCESS_CONTROL", "required".to_owned()),
         ("THALWEG_ADMIN_TOKEN_FILE", admin.clone()),
     ]);
     let as_admin = ["--token-file", admin.as_str()];
-    let mut operator = kubernetes.operator(folder.path(), &as_admin);
+    let mut operator = kubernetes
+        .operator(folder.path(), &["--token-file", &admin, "--tls", "required", "--tls-ca-file", &ca]);
     operator.start();
     let user = resource("users", "billing");
     let spec = json!({
