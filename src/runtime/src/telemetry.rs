@@ -3,7 +3,7 @@
 //! ```text
 //!   events ──► filter ─┬─► lines on stderr
 //!                      └─► LogLayer ──► Queue ─┐
-//!   spans, of RPCs and below ─────────► Queue ─┼─► OtlpExporter ──► Collector (gRPC)
+//!   spans, of RPCs and below ─────────► Queue ─┼─► OtlpExporter ──► Collector (gRPC or HTTP)
 //!   Registry::gather, by the clock ────────────┘
 //! ```
 //!
@@ -14,6 +14,7 @@
 mod collector_tls;
 mod counts;
 mod export;
+mod http_transport;
 mod log;
 mod log_export;
 mod metrics;

@@ -49,6 +49,17 @@ impl Tls {
         dial().await.map(Either::Right)
     }
 
+    /// Encrypts a connection to `address` for HTTP/1.1.
+    pub async fn connect_http1<T>(&self, address: &str, stream: T) -> io::Result<TlsStream<T>>
+    where
+        T: AsyncRead + AsyncWrite + Unpin,
+    {
+        let mut config = ClientConfig::clone(&self.current().await.client);
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let connected = TlsConnector::from(Arc::new(config)).connect(host_of(address)?, stream).await;
+        connected.map_err(|error| io::Error::new(error.kind(), self.explain(address, &error)))
+    }
+
     /// Connects to another server to see when its certificate ends. `what` names that certificate in the result.
     pub async fn expiry_of<T, F>(
         &self,

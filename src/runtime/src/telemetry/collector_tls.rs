@@ -48,7 +48,7 @@ impl CollectorTls {
     }
 
     /// Reads the files, unless an earlier connection has done so. After that, `Tls` notices when they change.
-    async fn load(self, loaded: &OnceLock<Tls>) -> io::Result<Tls> {
+    pub(super) async fn load(self, loaded: &OnceLock<Tls>) -> io::Result<Tls> {
         if let Some(tls) = loaded.get() {
             return Ok(tls.clone());
         }

@@ -4,19 +4,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use http::Uri;
-use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use opentelemetry_proto::tonic::collector::logs::v1::logs_service_client::LogsServiceClient;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
+use opentelemetry_proto::tonic::collector::logs::v1::{ExportLogsServiceRequest, ExportLogsServiceResponse};
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::collector::metrics::v1::{
+    ExportMetricsServiceRequest, ExportMetricsServiceResponse,
+};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
+use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Request, Response, Status};
 
 use super::collector_tls::CollectorTls;
 use super::counts::{Counts, Reason, Signal};
+use super::http_transport::HttpTransport;
 use super::outage_log::OutageLog;
 use super::retry::{OtlpBackoff, Retry};
 use super::settings::Target;
@@ -35,18 +41,26 @@ pub(super) struct Collector {
 }
 
 /// An OTLP request of one signal.
-pub(super) trait Payload: Clone + Send + Sync + 'static {
-    /// Sends the request. Returns the number of rejected items, and the collector's reason.
+pub(super) trait Payload: Message + Clone + 'static {
+    /// The collector's answer.
+    type Answer: Message + Default;
+
+    /// Sends the request over gRPC.
     fn send(
         channel: Channel,
         request: Request<Self>,
-    ) -> impl Future<Output = Result<(i64, String), Status>> + Send;
+    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
+
+    /// The number of rejected items, and the collector's reason.
+    fn rejected(answer: Self::Answer) -> (i64, String);
 }
 
 /// Exports one signal.
 #[derive(Debug)]
 pub(super) struct OtlpExporter {
     collector: Arc<Collector>,
+    /// `None`: the signal uses gRPC.
+    http: Option<HttpTransport>,
     signal: Signal,
     headers: MetadataMap,
     timeout: Duration,
@@ -88,7 +102,9 @@ impl OtlpExporter {
         closing: Shutdown,
     ) -> OtlpExporter {
         let (headers, timeout) = (target.headers.clone(), target.timeout);
-        OtlpExporter { collector, signal, headers, timeout, counts, not_before: None, closing }
+        let http = target.http_path.clone();
+        let http = http.map(|path| HttpTransport::new(target.endpoint.clone(), path, target.tls.clone()));
+        OtlpExporter { collector, http, signal, headers, timeout, counts, not_before: None, closing }
     }
 
     /// Whether the delay that the collector requested is still running.
@@ -137,10 +153,17 @@ impl OtlpExporter {
         }
     }
 
-    async fn attempt<P: Payload>(&self, payload: P) -> Result<(i64, String), Status> {
-        let mut request = Request::new(payload);
-        *request.metadata_mut() = self.headers.clone();
-        let sent = P::send(self.collector.channel.clone(), request);
+    async fn attempt<P: Payload>(&mut self, payload: P) -> Result<(i64, String), Status> {
+        let sent = async {
+            if let Some(http) = &mut self.http {
+                let answer = http.post(self.headers.clone().into_headers(), payload.encode_to_vec()).await?;
+                // The status says that the request was accepted, whatever else a receiver answers.
+                return Ok(P::rejected(P::Answer::decode(answer).unwrap_or_default()));
+            }
+            let mut request = Request::new(payload);
+            *request.metadata_mut() = self.headers.clone();
+            Ok(P::rejected(P::send(self.collector.channel.clone(), request).await?.into_inner()))
+        };
         timeout(self.timeout, sent)
             .await
             .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer within the timeout")))
@@ -191,25 +214,40 @@ fn causes(status: &Status) -> String {
 // === impl Payload ===
 
 impl Payload for ExportTraceServiceRequest {
-    async fn send(channel: Channel, request: Request<Self>) -> Result<(i64, String), Status> {
-        let answer = TraceServiceClient::new(channel).export(request).await?.into_inner();
+    type Answer = ExportTraceServiceResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Answer>, Status> {
+        TraceServiceClient::new(channel).export(request).await
+    }
+
+    fn rejected(answer: Self::Answer) -> (i64, String) {
         let partial = answer.partial_success.unwrap_or_default();
-        Ok((partial.rejected_spans, partial.error_message))
+        (partial.rejected_spans, partial.error_message)
     }
 }
 
 impl Payload for ExportMetricsServiceRequest {
-    async fn send(channel: Channel, request: Request<Self>) -> Result<(i64, String), Status> {
-        let answer = MetricsServiceClient::new(channel).export(request).await?.into_inner();
+    type Answer = ExportMetricsServiceResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Answer>, Status> {
+        MetricsServiceClient::new(channel).export(request).await
+    }
+
+    fn rejected(answer: Self::Answer) -> (i64, String) {
         let partial = answer.partial_success.unwrap_or_default();
-        Ok((partial.rejected_data_points, partial.error_message))
+        (partial.rejected_data_points, partial.error_message)
     }
 }
 
 impl Payload for ExportLogsServiceRequest {
-    async fn send(channel: Channel, request: Request<Self>) -> Result<(i64, String), Status> {
-        let answer = LogsServiceClient::new(channel).export(request).await?.into_inner();
+    type Answer = ExportLogsServiceResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Answer>, Status> {
+        LogsServiceClient::new(channel).export(request).await
+    }
+
+    fn rejected(answer: Self::Answer) -> (i64, String) {
         let partial = answer.partial_success.unwrap_or_default();
-        Ok((partial.rejected_log_records, partial.error_message))
+        (partial.rejected_log_records, partial.error_message)
     }
 }

@@ -12,8 +12,8 @@ use super::collector_tls::CollectorTls;
 pub use super::variables::Warning;
 use super::variables::{Variables, pairs};
 
-/// The default endpoint of collectors.
-const DEFAULT_ENDPOINT: &str = "http://localhost:4317";
+const DEFAULT_GRPC_ENDPOINT: &str = "http://localhost:4317";
+const DEFAULT_HTTP_ENDPOINT: &str = "http://localhost:4318";
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 const DEFAULT_EXPORT_TIMEOUT_MS: u64 = 30_000;
 const DEFAULT_QUEUE: u64 = 2_048;
@@ -77,6 +77,8 @@ pub struct Logs {
 pub struct Target {
     /// The collector's address, as `http://host:port` or `https://host:port`.
     pub endpoint: Uri,
+    /// The path of the requests, if the protocol is `http/protobuf`. `None` means gRPC.
+    pub http_path: Option<String>,
     /// The certificates, if the address begins with `https`.
     pub tls: Option<CollectorTls>,
     /// Headers that are sent with each request.
@@ -116,8 +118,9 @@ pub enum Propagator {
     Baggage,
 }
 
-/// The names of the variables of one signal.
+/// The names of the variables of one signal, and its path over HTTP.
 struct Signal {
+    path: &'static str,
     exporter: &'static str,
     endpoint: &'static str,
     headers: &'static str,
@@ -131,6 +134,7 @@ struct Signal {
 }
 
 const TRACES: Signal = Signal {
+    path: "/v1/traces",
     exporter: "OTEL_TRACES_EXPORTER",
     endpoint: "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
     headers: "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
@@ -143,6 +147,7 @@ const TRACES: Signal = Signal {
     key: "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
 };
 const METRICS: Signal = Signal {
+    path: "/v1/metrics",
     exporter: "OTEL_METRICS_EXPORTER",
     endpoint: "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT",
     headers: "OTEL_EXPORTER_OTLP_METRICS_HEADERS",
@@ -155,6 +160,7 @@ const METRICS: Signal = Signal {
     key: "OTEL_EXPORTER_OTLP_METRICS_CLIENT_KEY",
 };
 const LOGS: Signal = Signal {
+    path: "/v1/logs",
     exporter: "OTEL_LOGS_EXPORTER",
     endpoint: "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT",
     headers: "OTEL_EXPORTER_OTLP_LOGS_HEADERS",
@@ -261,7 +267,9 @@ fn target(vars: &mut Variables<'_>, signal: &Signal) -> Option<Target> {
         (Some("none"), _) | (None, None) => return None,
         _ => {}
     }
-    let (name, value) = named.unwrap_or((ENDPOINT, DEFAULT_ENDPOINT.to_owned()));
+    let is_http = is_http(vars, [signal.protocol, "OTEL_EXPORTER_OTLP_PROTOCOL"]);
+    let default = if is_http { DEFAULT_HTTP_ENDPOINT } else { DEFAULT_GRPC_ENDPOINT };
+    let (name, value) = named.unwrap_or((ENDPOINT, default.to_owned()));
     // An endpoint without a scheme means TLS, unless this variable says otherwise.
     let insecure = !value.contains("://")
         && vars.word([signal.insecure, "OTEL_EXPORTER_OTLP_INSECURE"], &["true", "false"], "false")
@@ -275,15 +283,30 @@ fn target(vars: &mut Variables<'_>, signal: &Signal) -> Option<Target> {
             return None;
         }
     };
-    vars.word([signal.protocol, "OTEL_EXPORTER_OTLP_PROTOCOL"], &["grpc"], "grpc");
+    // The endpoint of one signal is the whole URL. That of all signals is its beginning.
+    let http_path = is_http.then(|| {
+        let query = endpoint.query().map(|query| format!("?{query}")).unwrap_or_default();
+        match name {
+            ENDPOINT => format!("{}{}{query}", endpoint.path().trim_end_matches('/'), signal.path),
+            _ => format!("{}{query}", endpoint.path()),
+        }
+    });
     vars.word([signal.compression, "OTEL_EXPORTER_OTLP_COMPRESSION"], &["none"], "none");
     let tls = (endpoint.scheme_str() == Some("https")).then(|| collector_tls(vars, signal));
     Some(Target {
         endpoint,
+        http_path,
         tls,
         headers: headers(vars, [signal.headers, "OTEL_EXPORTER_OTLP_HEADERS"]),
         timeout: millis(vars, [signal.timeout, "OTEL_EXPORTER_OTLP_TIMEOUT"], DEFAULT_TIMEOUT_MS),
     })
+}
+
+/// Whether the protocol is HTTP. Collectors accept protobuf on the same port as JSON.
+fn is_http(vars: &mut Variables<'_>, names: [&str; 2]) -> bool {
+    let is_http = vars.first(names).is_some_and(|(_, value)| value.to_ascii_lowercase().starts_with("http"));
+    vars.word(names, &["grpc", "http/protobuf"], if is_http { "http/protobuf" } else { "grpc" });
+    is_http
 }
 
 /// The files for an encrypted connection. A certificate without its key, or a key alone, is not used.

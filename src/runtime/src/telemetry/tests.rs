@@ -402,3 +402,56 @@ async fn telemetry_is_exported_over_tls_when_the_files_are_there() {
     assert!(spans.iter().all(|span| span.name == "late"), "the early span was dropped");
     export.end(LIMIT).await;
 }
+
+#[tokio::test]
+async fn over_http_a_busy_collector_is_asked_again_and_refusals_are_counted() {
+    use http_body_util::{BodyExt, Full};
+    use opentelemetry_proto::tonic::collector::trace::v1 as otlp;
+
+    let partial_success =
+        Some(otlp::ExportTracePartialSuccess { rejected_spans: 1, error_message: String::new() });
+    let partly = otlp::ExportTraceServiceResponse { partial_success }.encode_to_vec();
+    let answers =
+        Arc::new(Mutex::new(vec![(200, Vec::new()), (200, partly), (400, Vec::new()), (503, Vec::new())]));
+    let (arrived, mut names) = tokio::sync::mpsc::unbounded_channel();
+    let collect = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
+        let (arrived, (status, body)) = (arrived.clone(), answers.lock().unwrap().pop().unwrap());
+        async move {
+            assert_eq!(request.uri(), "/v1/traces");
+            assert_eq!(request.headers()["content-type"], "application/x-protobuf");
+            assert_eq!(request.headers()["api-key"], "secret");
+            let sent =
+                otlp::ExportTraceServiceRequest::decode(request.collect().await.unwrap().to_bytes()).unwrap();
+            arrived.send(sent.resource_spans[0].scope_spans[0].spans[0].name.clone()).unwrap();
+            Response::builder()
+                .status(status)
+                .header("retry-after", "1")
+                .body(Full::<bytes::Bytes>::from(body))
+        }
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    // All requests must use one connection.
+    tokio::spawn(async move {
+        let stream = hyper_util::rt::TokioIo::new(listener.accept().await.unwrap().0);
+        hyper::server::conn::http1::Builder::new().serve_connection(stream, collect).await
+    });
+    let settings = settings(&[
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "api-key=secret"),
+        ("OTEL_METRICS_EXPORTER", "none"),
+        ("OTEL_BSP_SCHEDULE_DELAY", "1"),
+    ]);
+    let registry = Registry::new();
+    let (export, _) = Export::begin(&settings, ABOUT, Some(&registry));
+    let tracer = export.tracer_provider().unwrap().tracer("test");
+    for (name, attempts) in [("refused", 2), ("rejected", 1), ("accepted", 1)] {
+        tracer.start(name).end();
+        for _ in 0..attempts {
+            assert_eq!(tokio::time::timeout(LIMIT, names.recv()).await.unwrap().unwrap(), name);
+        }
+    }
+    export.end(LIMIT).await;
+    assert_eq!(["rejected", "undelivered"].map(|reason| dropped(&registry, reason, "traces")), [2.0, 0.0]);
+}

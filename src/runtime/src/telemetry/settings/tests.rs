@@ -117,7 +117,7 @@ fn an_invalid_value_causes_one_warning() {
         ("OTEL_TRACES_EXPORTER", "zipkin"),
         ("OTEL_METRICS_EXPORTER", "prometheus"),
         ("OTEL_LOGS_EXPORTER", "console"),
-        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "thrift"),
         ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "http/json"),
         ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
         ("OTEL_EXPORTER_OTLP_TIMEOUT", "10s"),
@@ -145,6 +145,23 @@ fn an_invalid_value_causes_one_warning() {
     let (settings, warnings) =
         read(&[AT, ("OTEL_TRACES_SAMPLER", "traceidratio"), ("OTEL_TRACES_SAMPLER_ARG", "2")]);
     assert_eq!((warnings.len(), settings.traces.unwrap().sampling.share), (1, 1.0));
+}
+
+#[test]
+fn over_http_only_the_endpoint_of_all_signals_gets_their_paths() {
+    let http = ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
+    let (settings, warnings) = read(&[
+        http,
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://collector/otlp/"),
+        ("OTEL_EXPORTER_OTLP_LOGS_ENDPOINT", "http://logs:1"),
+        ("OTEL_EXPORTER_OTLP_METRICS_PROTOCOL", "grpc"),
+    ]);
+    assert_eq!(warnings, []);
+    assert_eq!(settings.traces.unwrap().target.http_path.as_deref(), Some("/otlp/v1/traces"));
+    assert_eq!(settings.logs.unwrap().target.http_path.as_deref(), Some("/"));
+    assert_eq!(settings.metrics.unwrap().target.http_path, None);
+    let (settings, _) = read(&[http, ("OTEL_LOGS_EXPORTER", "otlp")]);
+    assert_eq!(settings.logs.unwrap().target.endpoint, "http://localhost:4318");
 }
 
 #[test]
