@@ -16,6 +16,8 @@ pub mod crd;
 pub mod lease;
 pub mod metrics;
 mod operator;
+mod ownership;
+pub mod prepare;
 mod resource;
 mod status;
 pub mod thalweg;

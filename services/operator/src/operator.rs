@@ -4,15 +4,16 @@ use crate::context::{Context, ReconcileError, ReconcileIntervals};
 use crate::crd::{Cluster, Topic, User};
 use crate::lease::{Election, LeaseConfig};
 use crate::metrics::Metrics;
+use crate::ownership::{self, OfCluster};
 use crate::thalweg::{Connect, SdkConnect};
 use crate::{cluster, topic, user};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::api::ListParams;
 use kube::runtime::controller::{self, Controller};
 use kube::runtime::reflector::{ObjectRef, Store};
-use kube::runtime::watcher;
+use kube::runtime::{WatchStreamExt, reflector, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -23,7 +24,7 @@ use thalweg_client::{Tls, Token};
 use thalweg_runtime::observe::{Registry, Source};
 use thalweg_runtime::{Shutdown, Supervisor, SupervisorError};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Number of resources of one kind that are reconciled at the same time.
 const CONCURRENCY: u16 = 16;
@@ -31,6 +32,8 @@ const CONCURRENCY: u16 = 16;
 const DRAIN: Duration = Duration::from_secs(15);
 /// Pause before Kubernetes is asked again whether the operator can work.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How long an operator waits at its start for the list of StatefulSets that name other operators.
+const OWNERS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay between a change of a resource and its reconciliation. Writing a status is a change too. Without the
 /// delay, a status whose counts change every time would be reconciled without a pause.
 const DEBOUNCE: Duration = Duration::from_millis(500);
@@ -74,7 +77,7 @@ pub enum OperatorError {
 /// A connection to the API server.
 #[derive(Clone)]
 pub struct Kubernetes {
-    client: Client,
+    pub(crate) client: Client,
 }
 
 impl fmt::Debug for Kubernetes {
@@ -207,7 +210,7 @@ impl<C: Connect> Operator<C> {
             let store = cluster_store.clone();
             move |set: StatefulSet| clusters_of(&store, &set)
         };
-        let clusters = clusters.watches(sets, watcher::Config::default(), of_set);
+        let clusters = clusters.watches(sets.clone(), watcher::Config::default(), of_set);
         let context = Arc::new(Context::new(
             self.client,
             self.connect,
@@ -227,33 +230,22 @@ impl<C: Connect> Operator<C> {
                 }
             });
         }
-        let (stop, of_topics) = (shutdown.clone(), Arc::clone(&context));
-        tasks.spawn_critical("topics", async move {
-            let stop = async move { stop.triggered().await };
-            topics
-                .graceful_shutdown_on(stop)
-                .run(topic::reconcile, on_error, Arc::clone(&of_topics))
-                .for_each(async |outcome| handle_outcome(outcome, &of_topics))
-                .await;
-        });
-        let (stop, of_users) = (shutdown.clone(), Arc::clone(&context));
-        tasks.spawn_critical("users", async move {
-            let stop = async move { stop.triggered().await };
-            users
-                .graceful_shutdown_on(stop)
-                .run(user::reconcile, on_error, Arc::clone(&of_users))
-                .for_each(async |outcome| handle_outcome(outcome, &of_users))
-                .await;
-        });
-        let stop = shutdown.clone();
-        tasks.spawn_critical("clusters", async move {
-            let stop = async move { stop.triggered().await };
-            clusters
-                .graceful_shutdown_on(stop)
-                .run(cluster::reconcile, on_error, Arc::clone(&context))
-                .for_each(async |outcome| handle_outcome(outcome, &context))
-                .await;
-        });
+        let (store, writer) = reflector::store();
+        let labelled = watcher(sets, watcher::Config::default().labels(ownership::LABEL)).default_backoff();
+        let labelled = labelled.reflect(writer).take_until(triggered(&shutdown));
+        tasks.spawn("owners", labelled.for_each(async |_| {}));
+        tokio::select! {
+            listed = timeout(OWNERS_TIMEOUT, store.wait_until_ready()) => if listed.is_err() {
+                tracing::warn!("StatefulSets cannot be listed, so other operators are not noticed");
+            },
+            () = shutdown.triggered() => {}
+            () = lost.triggered() => {}
+        }
+        let name = self.config.lease.map(|lease| lease.name);
+        let shared = Shared { name, sets: store, context, shutdown: shutdown.clone() };
+        tasks.spawn_critical("topics", shared.clone().run(topics, topic::reconcile));
+        tasks.spawn_critical("users", shared.clone().run(users, user::reconcile));
+        tasks.spawn_critical("clusters", shared.run(clusters, cluster::reconcile));
         shutdown.triggered().await;
         tokio::select! {
             ended = tasks.join(DRAIN) => ended?,
@@ -264,6 +256,60 @@ impl<C: Connect> Operator<C> {
         self.metrics.leads(false);
         Ok(())
     }
+}
+
+/// What the controllers of all kinds share.
+struct Shared<C> {
+    /// The name of this operator's lease.
+    name: Option<String>,
+    /// The StatefulSets whose label names an operator.
+    sets: Store<StatefulSet>,
+    context: Arc<Context<C>>,
+    shutdown: Shutdown,
+}
+
+impl<C> Clone for Shared<C> {
+    fn clone(&self) -> Self {
+        let Shared { name, sets, context, shutdown } = self;
+        Shared {
+            name: name.clone(),
+            sets: sets.clone(),
+            context: Arc::clone(context),
+            shutdown: shutdown.clone(),
+        }
+    }
+}
+
+impl<C: Connect> Shared<C> {
+    /// Reconciles the resources of one kind that no other operator owns, until the shutdown.
+    async fn run<K, F>(self, controller: Controller<K>, reconcile: fn(Arc<K>, Arc<Context<C>>) -> F)
+    where
+        K: OfCluster + Clone + DeserializeOwned + fmt::Debug + Send + Sync + 'static,
+        F: Future<Output = Result<controller::Action, ReconcileError>> + Send + 'static,
+    {
+        let if_own = |object: Arc<K>, context: Arc<Context<C>>| {
+            let owner = ownership::owner(&*object, self.sets.state(), (context.clusters)());
+            if owner.is_none() || self.name.is_none() || owner == self.name {
+                return reconcile(object, context).left_future();
+            }
+            context.forget::<K>(&object.uid().unwrap_or_default());
+            // The other operator's release may be removed.
+            std::future::ready(Ok(controller::Action::requeue(context.pace.resync))).right_future()
+        };
+        controller
+            .graceful_shutdown_on(triggered(&self.shutdown))
+            .run(if_own, on_error, Arc::clone(&self.context))
+            .for_each(|outcome| {
+                handle_outcome(outcome, &self.context);
+                std::future::ready(())
+            })
+            .await;
+    }
+}
+
+fn triggered(shutdown: &Shutdown) -> impl Future<Output = ()> + Send + Sync + 'static {
+    let shutdown = shutdown.clone();
+    async move { shutdown.triggered().await }
 }
 
 /// The API for all resources of a kind in a scope.

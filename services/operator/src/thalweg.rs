@@ -361,7 +361,8 @@ fn unless(outcome: Result<(), ClientError>, gone: ErrorCode) -> Result<(), CallE
     }
 }
 
-fn cluster_view(found: proto::DescribeClusterResponse) -> ClusterView {
+/// The state in a description of the cluster.
+pub fn cluster_view(found: proto::DescribeClusterResponse) -> ClusterView {
     let broker = |broker: proto::Broker| BrokerView {
         id: broker.id,
         fenced: broker.fenced,

@@ -4,12 +4,22 @@ use crate::error::CliError;
 use crate::global::Global;
 use crate::logins::Logins;
 use crate::time::now;
+use std::time::{Duration, Instant};
 use thalweg_client::{Client, ClientConfig, ClientError, Token};
 use thalweg_core::ErrorCode;
 use tonic::Code;
 
+/// The pause between two attempts to connect.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
 /// Connects to the brokers of `--bootstrap`.
 pub async fn connect(global: &Global) -> Result<Client, CliError> {
+    connect_within(global, Duration::ZERO).await
+}
+
+/// Like [`connect`], but tries again for `wait` while no broker answers.
+pub async fn connect_within(global: &Global, wait: Duration) -> Result<Client, CliError> {
+    let begun = Instant::now();
     let mut config = client_config(global)?;
     config.token = global.token()?;
     if !global.has_credential()
@@ -17,7 +27,14 @@ pub async fn connect(global: &Global) -> Result<Client, CliError> {
     {
         config.token = Some(Token::new(&token).map_err(CliError::failed)?);
     }
-    Client::connect(config).await.map_err(unconnected(global))
+    loop {
+        match Client::connect(config.clone()).await {
+            Err(error) if error.retriable() && begun.elapsed() < wait => {
+                tokio::time::sleep(RETRY_PAUSE).await
+            }
+            connected => return connected.map_err(unconnected(global)),
+        }
+    }
 }
 
 /// The configuration of a client without a token.

@@ -115,7 +115,7 @@ spec:
                   type: string
                 conditions:
                   default: []
-                  description: "Ready: as asked for, and balanced. Progressing: brokers come or go. Available: every partition has a leader."
+                  description: "Ready: as asked for, balanced and in sync. Progressing: brokers come or go. Available: every partition has a leader."
                   items:
                     description: "One thing that can be said of a resource."
                     properties:

@@ -12,6 +12,7 @@ mod observe;
 mod plan;
 mod reconcile;
 
+pub(crate) use observe::ordinals;
 pub use observe::{SetView, set_view};
 pub use plan::{ClusterAction, Observed, Phase, Plan, decide};
 pub use reconcile::reconcile;

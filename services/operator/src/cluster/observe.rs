@@ -34,7 +34,7 @@ pub fn set_view(set: &StatefulSet) -> SetView {
 }
 
 /// The ordinals of the pods that belong to a StatefulSet.
-pub(super) fn ordinals<'a>(set: &str, pods: impl IntoIterator<Item = &'a Pod>) -> BTreeSet<i32> {
+pub(crate) fn ordinals<'a>(set: &str, pods: impl IntoIterator<Item = &'a Pod>) -> BTreeSet<i32> {
     let ordinal = |pod: &Pod| pod.name_any().strip_prefix(set)?.strip_prefix('-')?.parse().ok();
     pods.into_iter().filter_map(ordinal).collect()
 }

@@ -83,6 +83,8 @@ pub enum Phase {
     Done,
     /// A change is in progress.
     Moving,
+    /// No change is in progress, but the cluster is not healthy.
+    Degraded,
     /// The change cannot continue without help.
     Refused,
     /// The cluster does not answer.
@@ -325,6 +327,10 @@ fn check_settled(seen: &Observed, cluster: &ClusterView) -> Plan {
         let message = format!("{absent} of {} brokers are not there yet", seen.desired);
         return Plan::moving(ClusterAction::Wait, "WaitingForBrokers", message);
     }
+    let degraded = |reason, message| Plan::new(ClusterAction::Wait, Phase::Degraded, reason, message);
+    if let Some((reason, message)) = unavailable(cluster) {
+        return degraded(reason, message);
+    }
     if seen.progressing {
         if seen.moving > 0 || cluster.under_replicated > 0 {
             let message = format!(
@@ -341,8 +347,21 @@ fn check_settled(seen: &Observed, cluster: &ClusterView) -> Plan {
             return Plan { quiet_since: Some(since), ..plan };
         }
     }
+    if cluster.under_replicated > 0 {
+        let message = format!("{} partitions have replicas that are not in sync", cluster.under_replicated);
+        return degraded("UnderReplicated", message);
+    }
     let message = format!("{} brokers serve", seen.desired);
     Plan::new(ClusterAction::Wait, Phase::Done, "AsWanted", message)
+}
+
+/// The reason and the message, if the cluster cannot serve some calls.
+pub(super) fn unavailable(cluster: &ClusterView) -> Option<(&'static str, String)> {
+    if cluster.offline > 0 {
+        return Some(("OfflinePartitions", format!("{} partitions have no leader", cluster.offline)));
+    }
+    let message = "no controller leads: nothing about topics and brokers can change";
+    (cluster.controller_leader == 0).then(|| ("NoController", message.to_owned()))
 }
 
 #[cfg(test)]

@@ -58,6 +58,17 @@ fn nothing_is_done_in_the_requested_state() {
 }
 
 #[test]
+fn an_unhealthy_cluster_is_not_ready() {
+    let mut now = seen(3, 3);
+    cluster(&mut now).under_replicated = 2;
+    assert_eq!((decide(&now).phase, decide(&now).reason), (Phase::Degraded, "UnderReplicated"));
+    cluster(&mut now).controller_leader = 0;
+    assert_eq!((decide(&now).phase, decide(&now).reason), (Phase::Degraded, "NoController"));
+    cluster(&mut now).offline = 1;
+    assert_eq!((decide(&now).phase, decide(&now).reason), (Phase::Degraded, "OfflinePartitions"));
+}
+
+#[test]
 fn new_brokers_register_and_get_replicas() {
     let mut now = seen(4, 3);
     assert_eq!(told(&now), (ClusterAction::Raise { to: 4 }, "ScalingOut", None));

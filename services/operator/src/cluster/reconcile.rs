@@ -1,7 +1,7 @@
 //! Reconciles Cluster resources: reads the state, calls [`decide`], and executes the step.
 
 use super::observe::{claims, is_ready, mounts, ordinals, set_view};
-use super::plan::{ClusterAction, Observed, Phase, Plan, decide};
+use super::plan::{ClusterAction, Observed, Phase, Plan, decide, unavailable};
 use crate::context::{Context, FIELD_MANAGER, ReconcileError, Reconciled, now};
 use crate::crd::{
     Cluster, ClusterStatus, ConditionStatus, NewCondition, VolumePolicy, keep_message, seconds, set_condition,
@@ -191,14 +191,15 @@ impl<C: Connect> Reconciler<'_, C> {
     }
 
     fn done(&self, phase: Phase) -> Reconciled {
-        let pace = self.context.pace;
-        let (outcome, requeue_after) = match phase {
-            Phase::Done => (Outcome::Ready, pace.resync),
-            Phase::Moving => (Outcome::Waiting, pace.step),
-            Phase::Refused => (Outcome::Refused, pace.resync),
-            Phase::Unknown => (Outcome::Failed, pace.resync),
+        let outcome = match phase {
+            Phase::Done => Outcome::Ready,
+            Phase::Moving | Phase::Degraded => Outcome::Waiting,
+            Phase::Refused => Outcome::Refused,
+            Phase::Unknown => Outcome::Failed,
         };
-        Reconciled { outcome, requeue_after: Some(requeue_after) }
+        // Kubernetes sends no event when a partition loses its leader, so the status needs frequent checks.
+        let pace = self.context.pace;
+        Reconciled { outcome, requeue_after: Some(pace.step.min(pace.resync)) }
     }
 
     /// Writes the observed state and the plan into the status.
@@ -238,22 +239,17 @@ impl<C: Connect> Reconciler<'_, C> {
         let (ready, progressing) = match phase {
             Phase::Done => (ConditionStatus::True, ConditionStatus::False),
             Phase::Moving => (ConditionStatus::False, ConditionStatus::True),
-            Phase::Refused => (ConditionStatus::False, ConditionStatus::False),
+            Phase::Refused | Phase::Degraded => (ConditionStatus::False, ConditionStatus::False),
             Phase::Unknown => (ConditionStatus::Unknown, ConditionStatus::Unknown),
         };
         let (available, why, sentence) = match cluster {
             None => {
                 (ConditionStatus::Unknown, "ClusterUnreachable", "the cluster does not answer".to_owned())
             }
-            Some(cluster) if cluster.offline > 0 => {
-                let message = format!("{} partitions have no leader", cluster.offline);
-                (ConditionStatus::False, "OfflinePartitions", message)
-            }
-            Some(cluster) if cluster.controller_leader == 0 => {
-                let message = "no controller leads: nothing about topics and brokers can change".to_owned();
-                (ConditionStatus::False, "NoController", message)
-            }
-            Some(_) => (ConditionStatus::True, "AllLed", "every partition has a leader".to_owned()),
+            Some(cluster) => match unavailable(cluster) {
+                Some((reason, message)) => (ConditionStatus::False, reason, message),
+                None => (ConditionStatus::True, "AllLed", "every partition has a leader".to_owned()),
+            },
         };
         for (type_, status_, reason, message) in [
             (READY, ready, reason, message.to_owned()),

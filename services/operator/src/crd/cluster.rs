@@ -110,7 +110,7 @@ pub struct ClusterStatus {
     /// The generation of the resource that was acted on last.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Ready: as asked for, and balanced. Progressing: brokers come or go. Available: every partition has a
+    /// Ready: as asked for, balanced and in sync. Progressing: brokers come or go. Available: every partition has a
     /// leader.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

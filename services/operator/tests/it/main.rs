@@ -6,6 +6,7 @@ mod clusters;
 mod fake_api;
 mod fake_thalweg;
 mod leases;
+mod prepare;
 mod running;
 mod topics;
 mod users;

@@ -43,6 +43,39 @@ fn topic(spec: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_operators_in_one_namespace_handle_their_own_topics() {
+    let api = FakeApi::start().await;
+    let shutdown = Shutdown::new();
+    let names = ["first", "second"];
+    for name in names {
+        let metadata = json!({"labels": {"thalweg.io/operator": name}});
+        let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata});
+        api.put(&format!("apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/{name}-broker"), set);
+        api.put(&topic_path(name), topic(json!({"bootstrap": [format!("{name}:9292")], "partitions": 1})));
+    }
+    let clusters = names.map(|name| {
+        let config = OperatorConfig {
+            identity: name.to_owned(),
+            scope: Scope::Namespace(NAMESPACE.to_owned()),
+            pace: short_intervals(),
+            lease: Some(LeaseConfig::new(NAMESPACE, name, name)),
+        };
+        let thalweg = FakeThalweg::with_brokers(3, 0);
+        let operator = Operator::with(config, Kubernetes::through(client(&api)), thalweg.clone());
+        tokio::spawn(operator.run(shutdown.clone()));
+        thalweg
+    });
+    // The second time shows that each operator has seen every resource.
+    for _ in 0..2 {
+        for (name, cluster) in names.into_iter().zip(&clusters) {
+            until("the own topic is made", || cluster.topic_now(name).is_some()).await;
+            assert_eq!(std::mem::take(&mut cluster.lock().topics).len(), 1);
+        }
+    }
+    shutdown.trigger();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operator_reacts_to_changes() {
     let api = FakeApi::start().await;
     let thalweg = FakeThalweg::with_brokers(3, 6);

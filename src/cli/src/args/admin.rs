@@ -22,9 +22,12 @@ pub enum ClusterCommand {
   thalweg cluster health
   thalweg cluster health --timeout-ms 60000      wait up to one minute until the cluster is healthy")]
     Health {
-        /// Maximum time to wait until the cluster is healthy, in milliseconds
+        /// Maximum time to wait until the cluster answers and is healthy, in milliseconds
         #[arg(long, env = "THALWEG_TIMEOUT_MS", value_name = "T", default_value_t = 0, value_parser = millis)]
         timeout_ms: u64,
+        /// The cluster is healthy only with at least this many brokers
+        #[arg(long, env = "THALWEG_MIN_BROKERS", value_name = "N", default_value_t = 0)]
+        min_brokers: usize,
     },
     /// Add a running controller to the voters. It must have been started with --join
     #[command(after_help = "Example:

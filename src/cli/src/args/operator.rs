@@ -47,7 +47,7 @@ pub struct OperatorArgs {
     /// for this time
     #[arg(long, env = "THALWEG_OPERATOR_RESYNC", value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub resync: Duration,
-    /// How often a resource is checked while a step is in progress, for example the drain of a broker
+    /// How often a Cluster resource is checked, and any other resource while a step is in progress
     #[arg(long, env = "THALWEG_OPERATOR_STEP", value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
     pub step: Duration,
     /// After brokers were added, how long no partition may move before the rebalancing counts as complete
@@ -60,4 +60,10 @@ pub enum OperatorCommand {
     /// Print the definitions of the Topic and Cluster resources for kubectl, as YAML or, with -o json, as
     /// JSON
     Crds,
+    /// Check a change of a Helm release, and create its missing Secrets. The chart runs this in a Job
+    Prepare {
+        /// What the chart has rendered, as JSON
+        #[arg(value_name = "RELEASE")]
+        release: String,
+    },
 }

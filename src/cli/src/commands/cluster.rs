@@ -5,7 +5,7 @@ mod set_aside;
 
 use super::broker::{known_json, state};
 use crate::args::{ClusterArgs, ClusterCommand};
-use crate::connect::{connect, refused};
+use crate::connect::{connect_within, refused};
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
 use crate::leader::{change, have_leader};
@@ -19,11 +19,16 @@ const HEALTH_POLL: Duration = Duration::from_millis(500);
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: ClusterArgs) -> Result<(), CliError> {
-    let admin = connect(global).await?.admin();
+    let begun = Instant::now();
+    let wait = match args.command {
+        ClusterCommand::Health { timeout_ms, .. } => Duration::from_millis(timeout_ms),
+        _ => Duration::ZERO,
+    };
+    let admin = connect_within(global, wait).await?.admin();
     match args.command {
         ClusterCommand::Describe => describe(global, &admin).await,
-        ClusterCommand::Health { timeout_ms } => {
-            health(global, &admin, Duration::from_millis(timeout_ms)).await
+        ClusterCommand::Health { min_brokers, .. } => {
+            health(global, &admin, wait.saturating_sub(begun.elapsed()), min_brokers).await
         }
         ClusterCommand::AddVoter { voter } => {
             let endpoint = voter.endpoint.to_string();
@@ -69,11 +74,20 @@ async fn describe(global: &Global, admin: &Admin) -> Result<(), CliError> {
     }
 }
 
-async fn health(global: &Global, admin: &Admin, wait: Duration) -> Result<(), CliError> {
+async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usize) -> Result<(), CliError> {
     let begun = Instant::now();
     let (complaints, warnings) = loop {
-        let cluster = admin.describe_cluster().await.map_err(|error| refused(error, None))?;
-        let complaints = complaints(&cluster);
+        let cluster = match admin.describe_cluster().await {
+            Err(error) if error.retriable() && begun.elapsed() < wait => {
+                tokio::time::sleep(HEALTH_POLL).await;
+                continue;
+            }
+            described => described.map_err(|error| refused(error, None))?,
+        };
+        let mut complaints = complaints(&cluster);
+        if cluster.brokers.len() < min_brokers {
+            complaints.push(format!("{} of {min_brokers} brokers are registered", cluster.brokers.len()));
+        }
         let left = wait.saturating_sub(begun.elapsed());
         if complaints.is_empty() || left.is_zero() {
             break (complaints, cluster.security_warnings);

@@ -158,6 +158,13 @@ impl Process {
         ready(endpoint);
     }
 
+    /// Sets what one health service of the operations port reports.
+    pub(super) async fn set_serving(&self, serves: bool, service: &str) {
+        if let Some(ops) = &self.ops {
+            ops.set_serving(serves, service).await;
+        }
+    }
+
     /// Reports the server as healthy on the operations port from the end of `ready` until shutdown begins.
     pub(super) fn set_ready_after(
         &self,

@@ -36,6 +36,8 @@ pub struct BrokerCounts {
     pub target_replicas: usize,
     /// Partitions whose preferred leader the broker is when all reassignments have ended.
     pub target_preferred: usize,
+    /// Replicas that are not in the ISR although the partition has a leader, except those that are being added.
+    pub lagging: usize,
 }
 
 impl PartitionCounts {
@@ -77,6 +79,8 @@ impl PartitionCounts {
             count(&mut broker.replicas, true);
             count(&mut broker.target_replicas, !partition.removing.contains(id));
             count(&mut broker.target_preferred, preferred == Some(*id));
+            let must_catch_up = partition.is_online() && !partition.adding.contains(id);
+            count(&mut broker.lagging, must_catch_up && !partition.isr.contains(id));
             if broker.replicas == 0 {
                 brokers.remove(id);
             }

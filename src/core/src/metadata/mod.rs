@@ -22,6 +22,7 @@ pub mod invariants;
 pub mod limits;
 mod partition;
 mod placement;
+mod readiness;
 pub mod recovery;
 pub mod shards;
 pub mod successors;

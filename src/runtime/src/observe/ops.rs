@@ -116,10 +116,15 @@ impl OpsPort {
     /// Sets whether the process is ready, for readiness probes. This applies to the name `""` and to each of
     /// `names`.
     pub async fn set_ready(&self, ready: bool, names: &[&str]) {
-        let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
         for name in std::iter::once(&"").chain(names) {
-            self.health.set_service_status(*name, status).await;
+            self.set_serving(ready, name).await;
         }
+    }
+
+    /// Sets what the health service reports for one name.
+    pub async fn set_serving(&self, serves: bool, name: &str) {
+        let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
+        self.health.set_service_status(name, status).await;
     }
 }
 

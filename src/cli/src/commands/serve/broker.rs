@@ -4,6 +4,7 @@ use super::{Callers, Process, broker_start_error, check_address, require_adverti
 use crate::args::BrokerArgs;
 use crate::error::CliError;
 use crate::global::Global;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{
@@ -14,6 +15,11 @@ use thalweg_log::storage::OsStorage;
 
 /// Time to wait before a restart, if the metadata went back to an older state during the start.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
+
+/// The health service that serves while the broker's replicas are in sync.
+const IN_SYNC: &str = "thalweg.in-sync";
+/// How often [`IN_SYNC`] is updated.
+const IN_SYNC_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: BrokerArgs) -> Result<(), CliError> {
@@ -36,6 +42,7 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
     check_address(tls, advertise, config.listen, Callers::Clients)?;
     config.data_dirs.iter().for_each(|dir| process.check_private(dir));
     let mut is_ready = false;
+    process.set_serving(false, IN_SYNC).await;
     loop {
         let (config, storage) = (config.clone(), Arc::new(OsStorage::new()));
         let id = config.node_id;
@@ -52,13 +59,32 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
         if !std::mem::replace(&mut is_ready, true) {
             process.set_ready(broker.listen_addr(), &["thalweg.broker"]).await;
         }
-        match broker.join().await {
+        let metadata = Arc::clone(broker.metadata());
+        let is_in_sync = || !process.shutdown.is_triggered() && metadata.image().reports_in_sync(id);
+        let ended = tokio::select! {
+            ended = broker.join() => ended,
+            never = report_in_sync(process, is_in_sync) => match never {},
+        };
+        match ended {
             // The metadata is of another history: restart the broker inside this process.
             Err(error @ BrokerError::OtherHistory) if !process.shutdown.is_triggered() => {
                 tracing::warn!(broker = %id, %error, "the broker restarts");
+                process.set_serving(false, IN_SYNC).await;
             }
             ended => return ended.map_err(CliError::failed),
         }
+    }
+}
+
+/// Keeps the health service [`IN_SYNC`] up to date.
+async fn report_in_sync(process: &Process, is_in_sync: impl Fn() -> bool) -> Infallible {
+    let mut reported = None;
+    loop {
+        let now = is_in_sync();
+        if reported.replace(now) != Some(now) {
+            process.set_serving(now, IN_SYNC).await;
+        }
+        tokio::time::sleep(IN_SYNC_INTERVAL).await;
     }
 }
 

@@ -2,21 +2,26 @@
 
 use super::{Process, ready};
 use crate::args::{OperatorArgs, OperatorCommand, TlsMode};
+use crate::connect::connect;
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat, TlsFileArgs};
 use crate::output::{print_json, print_line};
 use serde_json::json;
 use std::time::Duration;
 use thalweg_client::Tls;
+use thalweg_operator::prepare::prepare;
+use thalweg_operator::thalweg::cluster_view;
 use thalweg_operator::{Kubernetes, LeaseConfig, Operator, OperatorConfig, ReconcileIntervals, Scope, crd};
 
 /// Minimum interval. Shorter intervals only add load.
 const SHORTEST: Duration = Duration::from_millis(10);
 
-/// Runs until SIGTERM or Ctrl-C, or prints the resource definitions.
+/// Runs until SIGTERM or Ctrl-C, or runs a subcommand.
 pub async fn run(global: &Global, args: OperatorArgs) -> Result<(), CliError> {
-    if let Some(OperatorCommand::Crds) = args.command {
-        return crds(global.output);
+    match &args.command {
+        Some(OperatorCommand::Crds) => return crds(global.output),
+        Some(OperatorCommand::Prepare { release }) => return prepare_release(global, release).await,
+        None => {}
     }
     let pace = pace(&args)?;
     let process = Process::begin("thalweg-operator", &args.server, None, &global.tls, "info")?;
@@ -82,6 +87,18 @@ fn config(args: OperatorArgs, pace: ReconcileIntervals, own_namespace: &str) -> 
     let lease_namespace = args.lease_namespace.as_deref().unwrap_or(own_namespace);
     let lease = args.leader_election.then(|| LeaseConfig::new(lease_namespace, &args.lease, &identity));
     OperatorConfig { identity, scope, pace, lease }
+}
+
+async fn prepare_release(global: &Global, release: &str) -> Result<(), CliError> {
+    let release =
+        serde_json::from_str(release).map_err(|error| CliError::usage(format_args!("RELEASE: {error}")))?;
+    let kubernetes = Kubernetes::find(None).await.map_err(CliError::failed)?;
+    let describe = async {
+        let client = connect(global).await.map_err(|error| error.to_string())?;
+        client.admin().describe_cluster().await.map(cluster_view).map_err(|error| error.to_string())
+    };
+    prepare(&kubernetes, &release, describe).await.map_err(CliError::failed)?;
+    print_line("the release is prepared")
 }
 
 fn crds(output: OutputFormat) -> Result<(), CliError> {

@@ -13,6 +13,7 @@ mod features;
 mod hand_over;
 mod history;
 mod properties;
+mod readiness;
 mod reassignments;
 mod recovery;
 mod successors;
