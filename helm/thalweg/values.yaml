@@ -1,5 +1,6 @@
 # The default values run three controllers, three brokers and two coordinators, on different nodes if there
-# are enough. For other cases, see values-laptop.yaml, values-production.yaml and values-bench.yaml.
+# are enough. They request 4.25 cores, 8 GiB of memory and 330 GiB of volumes.
+# For other cases, see values-laptop.yaml, values-production.yaml and values-bench.yaml.
 # `helm template` refuses values that contradict each other, and says what to change.
 
 # -- Values that override those of this chart. A parent chart can set them for all of its charts.
@@ -207,6 +208,9 @@ broker:
   # brokers with the highest ids: `thalweg broker drain N`, and when they are stopped `thalweg broker
   # unregister N`. With the operator's Cluster resource (see operator.cluster), this happens automatically.
   replicas: 3
+  # -- When a broker's pod is ready. in-sync: while its replicas are in sync, so that the disruption budget
+  # protects min.insync.replicas. registered: as soon as it has registered.
+  readiness: in-sync
   # -- Flags of `thalweg broker` without the leading dashes, for example replication-throttled-rate: 100MiB.
   settings: {}
   # -- Ports of the brokers.
@@ -235,6 +239,9 @@ broker:
     # broker-{id}.example.com. With NodePort, all brokers can have the same host: a node, or a load balancer
     # in front of the nodes.
     host: ""
+    # -- Minimum number of brokers with an address. With Argo CD and the operator, keep this at the old number
+    # while you lower `broker.replicas`: brokers need their address until they are drained.
+    count: 0
     # -- With NodePort: port of broker 1. Each further broker uses the next port.
     firstNodePort: 30292
     # -- Annotations of the Services. {id} is replaced with the broker's id, for example
@@ -313,7 +320,7 @@ broker:
   # -- Instead of preStopHealthSeconds: seconds to wait between the removal of a pod from the Services and
   # SIGTERM, so that load balancers notice the removal.
   preStopSleepSeconds: 0
-  # -- Seconds after the start of a pod in which it must be ready, or it is restarted (one probe every 5 s).
+  # -- Seconds after the start of a pod in which it must register, or it is restarted (one probe every 5 s).
   # After a crash, a broker first checks its last records.
   startupSeconds: 1800
   # -- Additional labels of the pods.
@@ -410,7 +417,7 @@ coordinator:
   extraPodSpec: {}
 
 # -- The operator manages topics as Kubernetes resources, and adds and removes brokers safely
-# (docs/guides/kubernetes-operator.md). It can also manage the clusters of other releases.
+# (docs/guides/kubernetes-operator.md). It also manages the clusters of releases without an operator.
 operator:
   # -- Whether to run the operator.
   enabled: false
@@ -482,6 +489,22 @@ crds:
   # others.
   enabled: true
 
+# -- A Job that runs before each installation, upgrade and rollback. It creates the certificates and the
+# administrator's token, and refuses a change that would stop a broker with replicas. It runs on the same nodes
+# as the controllers, and must reach the Kubernetes API.
+prepare:
+  # -- Whether to run it. Without it, nothing checks that brokers are drained, and Helm creates the Secrets.
+  enabled: true
+  # -- A ServiceAccount that has the rights of the Role in templates/prepare.yaml. Empty: the chart creates one
+  # while the Job runs. With `rbac.create: false`, the Job runs only if you name one.
+  serviceAccountName: ""
+  # -- Time limit of the Job, in seconds.
+  timeoutSeconds: 240
+  # -- Additional labels of the pod.
+  podLabels: {}
+  # -- Additional annotations of the pod.
+  podAnnotations: {}
+
 # -- Security context of the pods. It meets the "restricted" Pod Security Standard.
 podSecurityContext:
   runAsNonRoot: true
@@ -509,7 +532,7 @@ serviceAccount:
 # -- Permissions of the ServiceAccounts.
 rbac:
   # -- Whether to create the permission to read nodes (for broker.rack.mode=initContainer) and the permissions
-  # of the operator.
+  # of the operator and of the Job `prepare`.
   create: true
 
 # -- Restricts network connections.
@@ -580,9 +603,13 @@ metrics:
 telemetry:
   # -- The OpenTelemetry collector.
   otlp:
-    # -- gRPC address of the collector, for example http://otel-collector.observability:4317. Empty: no
-    # export.
+    # -- URL of the collector, for example http://otel-collector.observability:4317. https:// means TLS.
+    # Empty: no export.
     endpoint: ""
+    # -- Protocol: grpc, usually on port 4317, or http/protobuf, usually on port 4318.
+    protocol: grpc
+    # -- A Secret with the CA of the collector's certificate (ca.crt). Empty: the public CAs.
+    caSecret: ""
     # -- A Secret with headers for each request, for example a token.
     headersSecret:
       # -- Name of the Secret. Empty: no headers.
@@ -609,9 +636,9 @@ telemetry:
   # -- Additional resource attributes of all servers, for example deployment.environment.name: production.
   resourceAttributes: {}
 
-# -- `helm test` creates a topic, writes three records, reads them and deletes the topic.
+# -- `helm test` waits for the cluster, creates a topic, writes three records, reads them and deletes the topic.
 tests:
   # -- Whether to create the test.
   enabled: true
   # -- Time limit of the test, in seconds.
-  timeoutSeconds: 120
+  timeoutSeconds: 280

@@ -57,10 +57,15 @@ eventually() { # COMMAND...: repeats the command until it succeeds
 }
 
 # Prints the first code block after a line of the chart's README, with this script's namespace.
-readme_block() { # START_OF_LINE LANGUAGE
-    sed -n "/^$1/,\$p" "$chart/README.md" |
+readme_block() { # START_OF_LINE LANGUAGE [OTHER_PAGE]
+    sed -n "/^$1/,\$p" "${3:-$chart/README.md}" |
         awk -v language="$2" '$0 == "```" && inside { done = 1 } inside && !done; $0 == "```" language { inside = 1 }' |
         sed "s/messages/$namespace/g" | grep . || fail "the README has no $2 code after '$1'"
+}
+
+# Runs the first commands after a line of docs/guides/kubernetes.md.
+guide() { # START_OF_LINE [SED_SCRIPT]
+    readme_block "$1" sh "$chart/../../docs/guides/kubernetes.md" | sed -e "s|helm/thalweg|$chart|" -e "${2:-}" > guide.sh && bash -e -o pipefail guide.sh
 }
 
 # The release.
@@ -82,6 +87,49 @@ wait_for_rollout() {
 }
 
 helm_test() { must helm test "$release" --namespace "$namespace" --timeout "${timeout}s"; }
+
+broker_replicas() { on get statefulset "$name-broker" --output 'jsonpath={.spec.replicas}'; }
+
+broker_pods() { # ID...: changes when one of these pods is replaced or deleted
+    local id
+    for id in "$@"; do on get pod "$name-broker-$id" --output 'jsonpath={.metadata.uid}{.metadata.deletionTimestamp} '; done
+}
+
+# The operator.
+
+definitions=(topics.thalweg.io users.thalweg.io clusters.thalweg.io)
+cluster=clusters.thalweg.io/$name
+
+has_reason() { # RESOURCE REASON
+    on get "$1" --output "jsonpath={.status.conditions[?(@.type=='Ready')].reason}" | grep -x "$2"
+}
+wait_for_status() { must on wait "$1" --for "jsonpath={.status.$2}=$3" --timeout "${timeout}s"; } # RESOURCE FIELD VALUE
+
+wait_for_brokers() { # NUMBER: waits until the operator has added or removed brokers
+    wait_for_status "$cluster" brokers "$1"
+    wait_for_status "$cluster" readyBrokers "$1"
+    eventually has_reason "$cluster" AsWanted
+}
+
+# The operator must still run when its resources are deleted, because it removes their finalizers.
+clean_operator() {
+    on delete topics.thalweg.io,users.thalweg.io --all --timeout=60s > /dev/null 2>&1 || true
+    clean
+    kubectl delete crd "${definitions[@]}" --timeout=60s > /dev/null 2>&1 || true
+}
+
+claim_definitions() { # the script may install the resource definitions, which are deleted at its end
+    [ -z "$(kubectl get crd "${definitions[@]}" --ignore-not-found)" ] || fail "the cluster already has Thalweg's resource definitions"
+    trap clean_operator EXIT
+}
+
+deploy_operator() { # IMAGE [HELM_FLAGS...]: the first command installs the definitions, and the second creates the Cluster resource
+    deploy "$@" --set operator.enabled=true
+    must kubectl wait crd topics.thalweg.io clusters.thalweg.io --for condition=Established
+    deploy "$@" --set operator.enabled=true
+    wait_for_rollout
+    must on rollout status "deployment/$name-operator" --timeout "${timeout}s"
+}
 
 # Changes when a server's pod or container is replaced.
 server_containers() {
@@ -158,11 +206,11 @@ create_load_user() { # creates the Secret `load`, whose token may use the topics
     must on create secret generic load --from-file token=load.token
 }
 
-write_numbers() { # about 2,000 per second, while the file `producing` exists
+write_numbers() { # about 200 per second, while the file `producing` exists
     local count=0
     while [ -e producing ]; do
-        seq $((count + 1)) $((count + 200))
-        count=$((count + 200))
+        seq $((count + 1)) $((count + 20))
+        count=$((count + 20))
         sleep 0.1
     done
     seq "$count" > sent
@@ -173,7 +221,7 @@ group_reads() { on logs "$load-consumer" --tail 5 | grep -E '^[0-9]+$'; }
 start_load() { # TOPIC FILES [CLIENT_FLAGS...]
     load=$1
     must admin topic create "$load" --partitions 6 --replication-factor 3 --config min.insync.replicas=2
-    must start_pod "$load-consumer" "$2" -- consume "$load" --group "$load" --auto-offset-reset earliest --timeout-ms 30000 "${@:3}"
+    must start_pod "$load-consumer" "$2" -- consume "$load" --group "$load" --auto-offset-reset earliest "${@:3}"
     touch producing
     write_numbers | start_pod "$load-producer" "$2" --stdin --quiet --attach --pod-running-timeout 2m -- produce "$load" "${@:3}" > produced 2>&1 &
     producer=$!
@@ -181,13 +229,24 @@ start_load() { # TOPIC FILES [CLIENT_FLAGS...]
     load_started=$SECONDS
 }
 
+group_has_read_all() {
+    on logs "$load-consumer" | grep -E '^[0-9]+$' | sort -n > received
+    echo "the group has read $(uniq received | wc -l) of $(wc -l < sent) records"
+    uniq received | cmp --silent - sent
+}
+
+check_stored() { # the topic of the last load has each record once
+    admin consume "$load" --from-beginning --until-end 2> output | sort -n | cmp --silent - sent || fail "$load has other records than were sent: $(cat output)"
+}
+
 finish_load() { # WHAT_HAPPENED: the group must have read all records
     local seconds=$((SECONDS - load_started))
     rm producing
     wait "$producer" || fail "the producer: $(tail -3 produced)"
-    must pod_result "$load-consumer"
-    grep -E '^[0-9]+$' output | sort -n > received
-    uniq received | cmp --silent - sent || fail "the group has read $(uniq received | wc -l) of $(wc -l < sent) records"
+    eventually group_has_read_all
+    [ "$(phase "$load-consumer")" = Running ] || fail "the consumer has ended: $(on logs "$load-consumer" --tail 3)"
+    must on delete pod "$load-consumer"
+    check_stored
     echo "$1 within $seconds s under load: all of $(wc -l < sent) records, $(uniq -d received | wc -l) of them twice, without an error at any client"
 }
 

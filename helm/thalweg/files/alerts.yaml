@@ -1,1 +1,248 @@
-../../../deploy/prometheus/alerts.yaml
+# Alerts for problems that need a person. The annotation `runbook` names the page with the remedy. scripts/check-alerts checks this file.
+groups:
+  - name: thalweg
+    rules:
+      - alert: ThalwegNoActiveController
+        expr: sum(thalweg_controller_active) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} controllers lead, there should be exactly one"
+          description: Metadata cannot change, and nothing fails over. Produce and fetch go on.
+          runbook: docs/runbooks/no-active-controller.md
+      - alert: ThalwegControllerGone
+        expr: min by (voter) (thalweg_raft_voter_heard) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Controller {{ $labels.voter }} does not answer the leading controller"
+          description: The cluster has one controller less. If a majority is missing, metadata cannot change and nothing fails over.
+          runbook: docs/runbooks/controller-gone.md
+      - alert: ThalwegOfflinePartitions
+        expr: max(thalweg_offline_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader"
+          description: They can be neither written nor read.
+          runbook: docs/runbooks/offline-partitions.md
+      - alert: ThalwegUnderMinIsrPartitions
+        expr: sum(thalweg_under_min_isr_partitions) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have fewer replicas in sync than min.insync.replicas"
+          description: Writes with acks=all are refused with NOT_ENOUGH_REPLICAS.
+          runbook: docs/runbooks/under-replicated-partitions.md
+      - alert: ThalwegUnderReplicatedPartitions
+        expr: sum(thalweg_under_replicated_partitions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have a replica that is not in sync"
+          description: Another failure may stop writes with acks=all, or leave these partitions without a leader.
+          runbook: docs/runbooks/under-replicated-partitions.md
+      - alert: ThalwegUncleanElection
+        expr: sum(increase(thalweg_unclean_leader_elections_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "About {{ $value | humanize }} partitions got a leader that may lack records"
+          description: Acknowledged records may be lost. This happens only where a setting allows it or a user asked for it.
+          runbook: docs/runbooks/unclean-election.md
+      - alert: ThalwegBrokerFenced
+        expr: thalweg_broker_fenced == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Broker {{ $labels.node }} runs, but the controllers treat it as gone"
+          description: The broker leads no partition. It does not reach the controllers, or another process uses its id.
+          runbook: docs/runbooks/broker-fenced.md
+      - alert: ThalwegDamagedData
+        expr: thalweg_broker_problems{kind="damaged_data"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Records of {{ $value }} partitions are damaged or missing on broker {{ $labels.node }}"
+          description: No other replica that answers has these records. They cannot be read until one does.
+          runbook: docs/runbooks/damaged-data.md
+      - alert: ThalwegWaitingPartitions
+        expr: thalweg_broker_problems{kind="waiting_partition"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions wait on broker {{ $labels.node }} before they can be served"
+          description: They can be neither written nor read. thalweg cluster health says what each of them waits for.
+          runbook: docs/runbooks/waiting-partitions.md
+      - alert: ThalwegWrongClock
+        expr: abs(thalweg_broker_clock_difference_seconds) > 10 or abs(thalweg_coordinator_clock_difference_seconds) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.service }} {{ $labels.node }} and of the leading controller differ by {{ $value | humanizeDuration }}"
+          description: Records get wrong times, and may be kept for too long.
+          runbook: docs/runbooks/wrong-clock.md
+      - alert: ThalwegDataSetAside
+        expr: thalweg_broker_problems{kind="data_set_aside"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} has set aside data of {{ $value }} partitions"
+          description: The cluster does not use this data, and keeps it until someone restores or deletes it. The controllers or a disk may have been restored from an older copy.
+          runbook: docs/runbooks/metadata-lost.md
+      - alert: ThalwegLogDirectoryFailed
+        expr: thalweg_log_directories{state="failed"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory of broker {{ $labels.node }} has failed"
+          description: Writes or an fsync failed there. The broker stops, and other replicas lead.
+          runbook: docs/runbooks/log-directory-failed.md
+      - alert: ThalwegLogDirectoryNearlyFull
+        expr: thalweg_log_directory_available_bytes / thalweg_log_directory_capacity_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} has {{ $value | humanizePercentage }} left in {{ $labels.directory }}"
+          description: When the disk is full, other replicas lead its partitions. Partitions without another replica cannot be written.
+          runbook: docs/runbooks/log-directory-full.md
+      - alert: ThalwegLogDirectoryFull
+        expr: thalweg_broker_problems{kind="full_disk"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Broker {{ $labels.node }} has a full disk"
+          description: The broker accepts no records there. Its partitions have one replica less in sync, and partitions without another replica cannot be written.
+          runbook: docs/runbooks/log-directory-full.md
+      - alert: ThalwegBrokersCutOff
+        expr: thalweg_broker_problems{kind="unreachable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Broker {{ $labels.node }} does not reach other brokers ({{ $value }})"
+          description: The broker copies nothing from them, so partitions have fewer replicas in sync.
+          runbook: docs/runbooks/brokers-cut-off.md
+      - alert: ThalwegUncleanableLogs
+        expr: thalweg_log_uncleanable_partitions > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.topic }} cannot be compacted on broker {{ $labels.node }}"
+          description: Their logs grow without limit. For __consumer_offsets this makes each takeover by another coordinator slower.
+          runbook: docs/runbooks/uncleanable-logs.md
+      - alert: ThalwegHangingTransaction
+        expr: max by (topic) (thalweg_topic_transaction_idle_seconds) > 1200
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction in {{ $labels.topic }} has been open without a record for {{ $value | humanizeDuration }}"
+          description: Consumers with read_committed get no new records of its partition.
+          runbook: docs/runbooks/hanging-transactions.md
+      - alert: ThalwegUnknownOutcome
+        expr: thalweg_broker_problems{kind="unknown_outcome"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No coordinator knows the outcome of {{ $value }} open transactions on broker {{ $labels.node }}"
+          description: Consumers with read_committed wait for them. thalweg cluster health names the command that ends them.
+          runbook: docs/runbooks/hanging-transactions.md
+      - alert: ThalwegTransactionsTimeOut
+        expr: sum(increase(thalweg_transactions_timed_out_total[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Transactions exceed their timeout again and again
+          description: They are aborted. Until then, consumers with read_committed get no new records of their partitions.
+          runbook: docs/runbooks/transaction-timeouts.md
+      - alert: ThalwegControllerDiskNearlyFull
+        expr: thalweg_controller_disk_available_bytes < 1e9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Controller {{ $labels.node }} has {{ $value | humanize1024 }}B left for the metadata"
+          description: When its disk is nearly full, the controller refuses new topics and partitions.
+          runbook: docs/runbooks/controller-disk-full.md
+      - alert: ThalwegSlowFlush
+        expr: histogram_quantile(0.99, sum by (node, directory, le) (rate(thalweg_log_flush_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One fdatasync in a hundred takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }} in {{ $labels.directory }}"
+          description: Every write with acks=all to a partition in this directory waits for that.
+          runbook: docs/runbooks/slow-flush.md
+      - alert: ThalwegIsrFlapping
+        expr: sum(rate(thalweg_isr_shrinks_total[10m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "ISRs shrink {{ $value | humanize }} times a second"
+          description: A broker, its disk or its network is too slow to keep up.
+          runbook: docs/runbooks/under-replicated-partitions.md
+      - alert: ThalwegSaturated
+        expr: thalweg_broker_budget_bytes / thalweg_broker_budget_limit_bytes > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} uses {{ $value | humanizePercentage }} of its memory budget {{ $labels.budget }}"
+          description: At the limit, streams are held back and unary calls are refused.
+          runbook: docs/runbooks/saturation.md
+      - alert: ThalwegThrottled
+        expr: sum by (node, budget) (rate(thalweg_broker_throttled_total{how="refused"}[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} refuses {{ $value | humanize }} requests a second, because its memory budget {{ $labels.budget }} is used up"
+          description: Clients retry these requests, so they take longer.
+          runbook: docs/runbooks/saturation.md
+      - alert: ThalwegSlowMetadata
+        expr: histogram_quantile(0.99, sum by (node, le) (rate(thalweg_raft_commit_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One change of metadata in a hundred takes {{ $value | humanizeDuration }} or longer"
+          description: Elections and changes of the ISR are as slow.
+          runbook: docs/runbooks/slow-metadata.md
+      - alert: ThalwegGroupLag
+        expr: (sum by (group, topic) (thalweg_group_lag_records) > 1e5) and (sum by (group, topic) (deriv(thalweg_group_lag_records[15m])) > 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}, and its lag grows"
+          description: Its members read less than producers write, or they do not commit.
+          runbook: docs/runbooks/group-lag.md
+      - alert: ThalwegGroupsRebalance
+        expr: sum by (node) (rate(thalweg_group_rebalances_total[10m])) > 0.5
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Groups of coordinator {{ $labels.node }} rebalance {{ $value | humanize }} times a second"
+          description: Members join and leave all the time. Partitions that move are not read meanwhile.
+          runbook: docs/runbooks/group-rebalances.md
+      - alert: ThalwegUnservedShards
+        expr: max(thalweg_unserved_shards) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards of consumer groups have no coordinator"
+          description: Their groups can neither join nor commit.
+          runbook: docs/runbooks/unserved-shards.md
+      - alert: ThalwegInternalErrors
+        expr: sum by (service, node, method) (rate(thalweg_rpc_server_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} {{ $labels.node }} fails calls of {{ $labels.method }}"
+          description: The fault is in the service, not in its callers.
+          runbook: docs/runbooks/internal-errors.md
+      - alert: ThalwegSlowProduce
+        expr: histogram_quantile(0.99, sum by (node, le) (rate(thalweg_rpc_server_call_duration_seconds_bucket{port="public",method="/thalweg.v1.ProducerService/Produce"}[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One Produce call in a hundred takes {{ $value | humanizeDuration }} or longer on broker {{ $labels.node }}"
+          description: Usually a disk is slow, or a follower delays the high watermark.
+          runbook: docs/runbooks/slow-produce.md
+      - alert: ThalwegCertificateExpires
+        expr: thalweg_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: After that, nobody can open a connection to this server. thalweg cluster health names the certificate.
+          runbook: docs/runbooks/certificate-expires.md

@@ -86,7 +86,7 @@
 {{- if and (eq $external.type "LoadBalancer") (not (contains "{id}" $external.host)) -}}
 {{- $wrong = append $wrong (printf "broker.external.host is %q for all brokers, but each has a load balancer of its own: put {id} into it, as in broker-{id}.example.com" $external.host) -}}
 {{- end -}}
-{{- $last := int (add $external.firstNodePort $brokers -1) -}}
+{{- $last := int (add $external.firstNodePort (include "thalweg.brokersEver" . | int) -1) -}}
 {{- if and (eq $external.type "NodePort") (gt $last 32767) -}}
 {{- $wrong = append $wrong (printf "broker.external.firstNodePort is %d, so that %d brokers need ports up to %d: nodes have them up to 32767; choose a lower one" (int $external.firstNodePort) $brokers $last) -}}
 {{- end -}}
@@ -94,8 +94,7 @@
 {{- if and $v.broker.service.nodePort (ne $v.broker.service.type "NodePort") -}}
 {{- $wrong = append $wrong (printf "broker.service.nodePort is set but broker.service.type is %s: set it to NodePort" $v.broker.service.type) -}}
 {{- end -}}
-{{- $ports := list (int $v.broker.ports.client) (int $v.broker.ports.internal) -}}
-{{- if $v.metrics.enabled -}}{{- $ports = append $ports (int $v.metrics.port) -}}{{- end -}}
+{{- $ports := list (int $v.broker.ports.client) (int $v.broker.ports.internal) (int $v.metrics.port) -}}
 {{- if ne (len $ports) (len (uniq $ports)) -}}
 {{- $wrong = append $wrong (printf "two of a broker's ports are the same (%s): choose different broker.ports.client, broker.ports.internal and metrics.port" (join ", " $ports)) -}}
 {{- end -}}
@@ -116,6 +115,9 @@
 {{- $otlp := $v.telemetry.otlp -}}
 {{- if and $otlp.headersSecret.name (not $otlp.endpoint) -}}
 {{- $wrong = append $wrong "telemetry.otlp.headersSecret is set but nothing is exported: name the collector in telemetry.otlp.endpoint" -}}
+{{- end -}}
+{{- if and $otlp.caSecret (not (hasPrefix "https://" $otlp.endpoint)) -}}
+{{- $wrong = append $wrong "telemetry.otlp.caSecret is set but the collector is not reached with TLS: begin telemetry.otlp.endpoint with https://" -}}
 {{- end -}}
 {{- if and $otlp.endpoint (not $v.telemetry.traces.enabled) (not $v.telemetry.metrics.enabled) (not $v.telemetry.logs.enabled) -}}
 {{- $wrong = append $wrong "telemetry.otlp.endpoint is set but neither traces, metrics nor logs are exported: enable one of them, or empty the endpoint" -}}
@@ -140,18 +142,14 @@
 {{- $tlsOn := ne $tls.mode "off" -}}
 {{- $accessOn := ne $access.mode "off" -}}
 {{- $issuer := dig "certManager" "issuerRef" (dict) $tlsValues | default dict -}}
-{{- if not $security.lookups -}}
-{{- $auto := list -}}
-{{- if and $tls.auto (not $tls.extraEnv) -}}{{- $auto = append $auto "tls.mode" -}}{{- end -}}
-{{- if and $access.auto (not $access.extraEnv) -}}{{- $auto = append $auto "accessControl.mode" -}}{{- end -}}
-{{- if $auto -}}
-{{- $wrong = append $wrong (printf "this command does not read from the Kubernetes cluster, so the chart cannot know whether the release exists already: set %s to required for a new release, or to off to leave an existing one as it is. For a dry run, use --dry-run=server" (join " and " $auto)) -}}
+{{- $hasPrepare := include "thalweg.hasPrepare" . -}}
+{{- range $value, $part := dict "tls.mode" $tls "accessControl.mode" $access -}}
+{{- /* The Job refuses a wrong guess. Where nothing waits for the Job, the pods do not start without its Secrets. */ -}}
+{{- if and $part.guessed (or (ne $part.source "chart") (not $hasPrepare)) -}}
+{{- $wrong = append $wrong (printf "this command does not read from the Kubernetes cluster, so the chart cannot know whether the release exists already: set %s to required for a new release, or to off to leave an existing one as it is. For a dry run, use --dry-run=server" $value) -}}
 {{- end -}}
-{{- if and $tlsOn (not $tls.auto) (eq $tls.source "chart") -}}
-{{- $wrong = append $wrong "this command does not read from the Kubernetes cluster, so the chart would create other certificates each time: set tls.existingSecret or tls.certManager.issuerRef" -}}
-{{- end -}}
-{{- if and $accessOn (not $access.auto) (eq $access.source "chart") -}}
-{{- $wrong = append $wrong "this command does not read from the Kubernetes cluster, so the chart would create another administrator's token each time: set accessControl.adminToken.existingSecret" -}}
+{{- if and (not $hasPrepare) (not $security.lookups) (not $part.guessed) (ne $part.mode "off") (eq $part.source "chart") -}}
+{{- $wrong = append $wrong (printf "this command does not read from the Kubernetes cluster, and the Job that creates the Secret %s is off: set prepare.enabled and rbac.create, or name a Secret of your own" $part.secret) -}}
 {{- end -}}
 {{- end -}}
 {{- if and $v.operator.enabled $accessOn (not $tlsOn) -}}

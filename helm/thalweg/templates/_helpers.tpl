@@ -129,7 +129,38 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* The replicas of the brokers' StatefulSet. With the operator, only the operator changes them after the installation. */}}
+{{/* The name of the operator's lease, which is also its name in the label thalweg.io/operator. */}}
+{{- define "thalweg.operatorLease" -}}
+{{- printf "%s-operator" (include "thalweg.fullname" .) -}}
+{{- end -}}
+
+{{/* Whether the Job of prepare.yaml runs. After `helm upgrade --reuse-values` from an older chart, its values are missing. */}}
+{{- define "thalweg.hasPrepare" -}}
+{{- $prepare := .Values.prepare | default dict -}}
+{{- if and (dig "enabled" true $prepare) (or .Values.rbac.create $prepare.serviceAccountName) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{/*
+Whether the manifest of the brokers' StatefulSet has no replicas, because the operator owns them. Kubernetes resets the
+field to 1 when it leaves a manifest. The Job prevents that, except where Helm applies manifests on the client.
+*/}}
+{{- define "thalweg.operatorOwnsReplicas" -}}
+{{- if include "thalweg.hasCluster" . -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-broker" (include "thalweg.fullname" .)) -}}
+{{- /* An upgrade without a StatefulSet creates it again for pods that run. */ -}}
+{{- $canHandOver := and (not $set) (not (and .Release.IsUpgrade (include "thalweg.security" . | fromJson).lookups)) -}}
+{{- range dig "metadata" "managedFields" (list) $set -}}
+{{- if and (eq .operation "Apply") (ne .manager "thalweg-operator") -}}{{- $canHandOver = true -}}{{- end -}}
+{{- end -}}
+{{- if or (dig "metadata" "annotations" "thalweg.dev/replicas-owner" "" $set) (and $canHandOver (include "thalweg.hasPrepare" .)) -}}
+true
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The number of brokers right after this change. With the operator, that is the present number. */}}
 {{- define "thalweg.brokerReplicas" -}}
 {{- $replicas := int .Values.broker.replicas -}}
 {{- if and .Values.operator.enabled (ne .Values.operator.cluster.create "never") -}}
@@ -142,5 +173,5 @@ true
 
 {{/* The highest number of current and wanted brokers. Brokers need their settings and addresses until they are drained. */}}
 {{- define "thalweg.brokersEver" -}}
-{{- max (int .Values.broker.replicas) (include "thalweg.brokerReplicas" . | int) -}}
+{{- max (int .Values.broker.replicas) (include "thalweg.brokerReplicas" . | int) (int .Values.broker.external.count) -}}
 {{- end -}}

@@ -97,10 +97,9 @@ lifecycle:
     sleep:
       seconds: {{ .spec.preStopSleepSeconds }}
 {{- end }}
-# The probes use the standard health service. A broker or coordinator is ready when it has registered, and a
-# controller when it has the metadata of the other controllers. After that, readiness does not depend on other
-# pods, so that a cluster without a majority is not restarted. A controller that waits for a majority counts
-# as started, and is not restarted either.
+# The probes use the standard health service. A broker or coordinator has started when it has registered. A
+# controller that waits for a majority counts as started, and is ready when it has the metadata of the others.
+# Liveness does not depend on other pods, so that a cluster without a majority is not restarted.
 startupProbe:
   {{- include "thalweg.probe" (dict "in" . "service" (ternary "thalweg.live" (printf "thalweg.%s" .kind) (eq .kind "controller"))) | nindent 2 }}
   periodSeconds: 5
@@ -112,8 +111,14 @@ livenessProbe:
   timeoutSeconds: 10
   failureThreshold: 6
 readinessProbe:
+  {{- if and (eq .kind "broker") (ne (toString .spec.readiness) "registered") }}
+  # The disruption budget counts ready pods, so a broker with lagging replicas must soon stop being ready.
+  {{- include "thalweg.probe" (dict "in" . "service" "thalweg.in-sync") | nindent 2 }}
+  periodSeconds: 2
+  {{- else }}
   {{- include "thalweg.probe" (dict "in" . "service" (printf "thalweg.%s" .kind)) | nindent 2 }}
   periodSeconds: 5
+  {{- end }}
   timeoutSeconds: 5
   failureThreshold: 2
 {{- end -}}
@@ -125,6 +130,9 @@ metrics port. A controller's own port only reports readiness, so its liveness pr
 grpc:
   port: {{ .in.root.Values.metrics.port }}
   service: {{ .service }}
+{{- else if eq .service "thalweg.in-sync" -}}
+exec:
+  command: [/thalweg, health, --service={{ .service }}, "{{ ternary "[::1]" "127.0.0.1" .in.root.Values.ipv6 }}:{{ .in.root.Values.metrics.port }}"]
 {{- else if and (eq .in.kind "controller") (eq .service "thalweg.live") -}}
 tcpSocket:
   port: {{ .in.port }}
@@ -144,6 +152,14 @@ grpc:
 {{- with $telemetry.otlp.endpoint }}
 - name: OTEL_EXPORTER_OTLP_ENDPOINT
   value: {{ . | quote }}
+{{- if eq (toString $telemetry.otlp.protocol) "http/protobuf" }}
+- name: OTEL_EXPORTER_OTLP_PROTOCOL
+  value: http/protobuf
+{{- end }}
+{{- if $telemetry.otlp.caSecret }}
+- name: OTEL_EXPORTER_OTLP_CERTIFICATE
+  value: /etc/thalweg-otlp-ca/ca.crt
+{{- end }}
 {{- with $telemetry.otlp.headersSecret.name }}
 - name: OTEL_EXPORTER_OTLP_HEADERS
   valueFrom:
@@ -249,6 +265,8 @@ grpc:
           fieldPath: metadata.uid
     - name: TOPIC
       value: helm-test-$(POD_UID)
+    - name: THALWEG_MIN_BROKERS
+      value: {{ .root.Values.broker.replicas | quote }}
     - name: THALWEG_BOOTSTRAP
       value: {{ include "thalweg.bootstrap" .root }}
     {{- include "thalweg.securityEnv" (dict "root" .root "kind" "test" "spec" dict) | nindent 4 }}

@@ -2,8 +2,8 @@
 TLS and access control. Returns JSON:
   lookups    whether `lookup` works. It finds nothing in `helm template`, in --dry-run=client and in Argo CD
   running    whether the release has servers already, and ready, whether some of them are ready
-  tls        mode (off, permissive or required), auto, source (chart, certManager or existing), secret
-  access     mode, auto, source (chart or existing), secret, key
+  tls        mode (off, permissive or required), auto, guessed (auto without lookups), source (chart, certManager or existing), secret
+  access     mode, auto, guessed, source (chart or existing), secret, key
   oidc       issuer (empty: none), audience, useServiceAccount
 tls.was, tls.secretWas and access.was tell how the existing servers run.
 */}}
@@ -48,6 +48,10 @@ tls.was, tls.secretWas and access.was tell how the existing servers run.
 {{- $_ := merge $access (dict "source" "existing" "secret" $secret "key" (dig "adminToken" "key" "token" $values)) -}}
 {{- else -}}
 {{- $_ := merge $access (dict "source" "chart" "secret" (printf "%s-admin-token" $name) "key" "token") -}}
+{{- end -}}
+
+{{- range list $tls $access -}}
+{{- $_ := set . "guessed" (and .auto (not .extraEnv) (not $lookups)) -}}
 {{- end -}}
 
 {{- $oidc := dict "issuer" (dig "oidc" "issuer" "" $values) "audience" (dig "oidc" "audience" "thalweg" $values) "useServiceAccount" (dig "oidc" "useServiceAccount" false $values) -}}
@@ -189,6 +193,9 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if and (eq .kind "broker") (ne $security.access.mode "off") -}}
 {{- with dig "oidc" "caSecret" "" (.root.Values.accessControl | default dict) -}}{{- $_ := set $secrets "oidc-ca" . -}}{{- end -}}
 {{- end -}}
+{{- if ne .kind "test" -}}
+{{- with .root.Values.telemetry.otlp.caSecret -}}{{- $_ := set $secrets "otlp-ca" . -}}{{- end -}}
+{{- end -}}
 {{- $secrets | toJson -}}
 {{- end -}}
 
@@ -217,12 +224,16 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- end }}
 {{- end -}}
 
+{{/* The volumes of these mounts. With "optional", the pod also starts before the Secrets exist. */}}
 {{- define "thalweg.securityVolumes" -}}
 {{- $security := include "thalweg.security" .root | fromJson -}}
 {{- if ne $security.tls.mode "off" }}
 - name: thalweg-tls
   secret:
     secretName: {{ $security.tls.secret }}
+    {{- if .optional }}
+    optional: true
+    {{- end }}
     {{- if has .kind (list "operator" "test") }}
     # Clients do not need the servers' key.
     items:
@@ -234,6 +245,9 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 - name: thalweg-admin
   secret:
     secretName: {{ $security.access.secret }}
+    {{- if .optional }}
+    optional: true
+    {{- end }}
     items:
       - key: {{ $security.access.key }}
         path: token
@@ -294,4 +308,9 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if or (contains ":" .) (regexMatch "^[0-9.]+$" .) -}}{{- $ips = append $ips . -}}{{- else -}}{{- $dns = append $dns . -}}{{- end -}}
 {{- end -}}
 {{- dict "dns" $dns "ips" (uniq $ips) | toJson -}}
+{{- end -}}
+
+{{/* The annotation thalweg.dev/names of a certificate that is for these names. */}}
+{{- define "thalweg.tlsNamesHash" -}}
+{{- include "thalweg.tlsNames" . | fromJson | toJson | sha256sum | trunc 32 -}}
 {{- end -}}

@@ -14,7 +14,7 @@ egress:
   {{- with .Values.telemetry.otlp.endpoint }}
   - ports:
       - protocol: TCP
-        port: {{ regexFind "[0-9]+$" (trimSuffix "/" .) }}
+        port: {{ regexFind ":[0-9]+$" (urlParse .).host | trimPrefix ":" | default (ternary 443 80 (hasPrefix "https://" .)) }}
     {{- with $.Values.networkPolicy.egress.collectors }}
     to:
       {{- toYaml . | nindent 6 }}

@@ -1,2 +1,2 @@
-# says: set tls.mode and accessControl.mode to required for a new release
-tls: {mode: auto}
+# says: set tls.mode to required for a new release
+tls: {mode: auto, existingSecret: mine}

@@ -64,6 +64,8 @@ metadata:
   {{- include "thalweg.annotations" (dict "root" $ "own" $annotations) | nindent 2 }}
 spec:
   type: {{ $external.type }}
+  # A broker that is not ready because some replicas lag can still lead other partitions.
+  publishNotReadyAddresses: true
   externalTrafficPolicy: {{ $external.externalTrafficPolicy }}
   {{- if and (eq $external.type "LoadBalancer") $external.loadBalancerSourceRanges }}
   loadBalancerSourceRanges:

@@ -3,6 +3,9 @@
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}
 {{- $asked := eq $spec.rack.mode "initContainer" }}
+{{- $annotations := include "thalweg.securityAnnotations" . | fromJson }}
+{{- $operatorOwnsReplicas := include "thalweg.operatorOwnsReplicas" . }}
+{{- if $operatorOwnsReplicas }}{{ $_ := set $annotations "thalweg.dev/replicas-owner" "operator" }}{{ end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,15 +13,20 @@ metadata:
   labels:
     {{- include "thalweg.labels" . | nindent 4 }}
     app.kubernetes.io/component: broker
-  {{- include "thalweg.annotations" (dict "root" . "own" (include "thalweg.securityAnnotations" . | fromJson)) | nindent 2 }}
+    {{- if .Values.operator.enabled }}
+    # Other operators leave the resources of this cluster alone.
+    thalweg.io/operator: {{ include "thalweg.operatorLease" . }}
+    {{- end }}
+  {{- include "thalweg.annotations" (dict "root" . "own" $annotations) | nindent 2 }}
 spec:
   serviceName: {{ include "thalweg.fullname" . }}-broker
+  {{- if not $operatorOwnsReplicas }}
   replicas: {{ include "thalweg.brokerReplicas" . }}
+  {{- end }}
   ordinals:
     start: 1
   podManagementPolicy: Parallel
-  # A rolling update continues when the last pod is ready, which means that the broker has registered. The
-  # preStop hook of the next pod waits until this broker has fetched its missing records.
+  # A rolling update continues when the last pod is ready, which means that its replicas are in sync.
   updateStrategy:
     type: RollingUpdate
   selector:
@@ -85,6 +93,11 @@ spec:
           args: [broker, --config=/etc/thalweg/{{ $file }}]
           env:
             {{- include "thalweg.env" $kind | nindent 12 }}
+            {{- if not .Values.metrics.enabled }}
+            # For the readiness probe alone.
+            - name: THALWEG_METRICS_LISTEN
+              value: "{{ ternary "[::1]" "127.0.0.1" .Values.ipv6 }}:{{ .Values.metrics.port }}"
+            {{- end }}
             # For commands that users run in this pod.
             - name: THALWEG_BOOTSTRAP
               value: "{{ ternary "[::1]" "127.0.0.1" .Values.ipv6 }}:{{ $spec.ports.client }}"

@@ -39,7 +39,7 @@ spec:
             - name: THALWEG_OPERATOR_IDENTITY
               value: $(POD_NAME)
             - name: THALWEG_OPERATOR_LEASE
-              value: {{ $name }}
+              value: {{ include "thalweg.operatorLease" . }}
             {{- if not .Values.metrics.enabled }}
             # The probes have no other port to use.
             - name: THALWEG_METRICS_LISTEN

@@ -22,7 +22,7 @@ spec:
   securityContext:
     {{- toYaml .Values.podSecurityContext | nindent 4 }}
   {{- $steps := list
-      (dict "name" "health" "args" (list "cluster" "health" "--timeout-ms" "60000"))
+      (dict "name" "health" "args" (list "cluster" "health" "--timeout-ms" (mul 900 (int .Values.tests.timeoutSeconds) | toString)))
       (dict "name" "create" "args" (list "topic" "create" "$(TOPIC)" "--partitions" "3"))
       (dict "name" "produce" "args" (list "produce" "$(TOPIC)" "/records/lines"))
       (dict "name" "consume" "args" (list "consume" "$(TOPIC)" "--from-beginning" "--max-records" "3")) }}

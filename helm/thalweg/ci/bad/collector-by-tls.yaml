@@ -1,2 +1,0 @@
-# says: '/telemetry/otlp/endpoint'
-telemetry: {otlp: {endpoint: "https://collector:4317"}}

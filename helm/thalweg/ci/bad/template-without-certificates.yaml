@@ -1,2 +1,0 @@
-# says: set tls.existingSecret or tls.certManager.issuerRef
-tls: {mode: required}

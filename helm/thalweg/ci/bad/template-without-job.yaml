@@ -1,0 +1,2 @@
+# says: set accessControl.mode to required for a new release
+prepare: {enabled: false}

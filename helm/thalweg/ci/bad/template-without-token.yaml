@@ -1,2 +1,0 @@
-# says: set accessControl.adminToken.existingSecret
-accessControl: {mode: required}
