@@ -179,8 +179,9 @@ fn lost_controllers_are_recovered_from_the_brokers() {
     }
     start_controllers(&mut cluster);
     eventually("the topic is restored", || {
-        let restored = cluster.cli(&["cluster", "set-aside", "restore", "t"]).run();
-        (restored.code == 0).then_some(())
+        // The brokers are restarting, so the answer to a restore that succeeds can get lost.
+        cluster.cli(&["cluster", "set-aside", "restore", "t"]).run();
+        (cluster.cli(&["topic", "describe", "t"]).run().code == 0).then_some(())
     });
     await_records(&cluster, "t", 50);
     await_health(&cluster);
