@@ -435,7 +435,7 @@ operator:
   # lower `broker.replicas` removes them.
   cluster:
     # -- When to create it. auto: if Kubernetes knows the resource type, which is from the first upgrade after
-    # its installation. always: for `helm template`, which cannot ask Kubernetes. never: the operator manages
+    # its installation, and with Argo CD. always: for `helm template`, which cannot ask Kubernetes. never: the operator manages
     # only topics.
     create: auto
   # -- Flags of `thalweg operator` without the leading dashes, for example resync: 30s.

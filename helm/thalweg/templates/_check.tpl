@@ -144,7 +144,7 @@
 {{- $issuer := dig "certManager" "issuerRef" (dict) $tlsValues | default dict -}}
 {{- $hasPrepare := include "thalweg.hasPrepare" . -}}
 {{- range $value, $part := dict "tls.mode" $tls "accessControl.mode" $access -}}
-{{- /* The Job refuses a wrong guess. Where nothing waits for the Job, the pods do not start without its Secrets. */ -}}
+{{- /* The Job refuses a wrong guess. Where nothing waits for the Job, the first new pods then lack its Secrets, and the update stops. */ -}}
 {{- if and $part.guessed (or (ne $part.source "chart") (not $hasPrepare)) -}}
 {{- $wrong = append $wrong (printf "this command does not read from the Kubernetes cluster, so the chart cannot know whether the release exists already: set %s to required for a new release, or to off to leave an existing one as it is. For a dry run, use --dry-run=server" $value) -}}
 {{- end -}}

@@ -124,7 +124,10 @@ imagePullSecrets:
 {{/* Whether to create a Cluster resource for the brokers of this release. */}}
 {{- define "thalweg.hasCluster" -}}
 {{- $create := .Values.operator.cluster.create -}}
-{{- if and .Values.operator.enabled (or (eq $create "always") (and (eq $create "auto") (.Capabilities.APIVersions.Has "thalweg.io/v1alpha1/Cluster"))) -}}
+{{- /* Argo CD passes the kinds of the cluster but has no lookups. It applies a definition and its resources in one sync. */ -}}
+{{- $isArgo := and (.Capabilities.APIVersions.Has "apps/v1/StatefulSet") (not (include "thalweg.security" . | fromJson).lookups) -}}
+{{- $isKnown := or $isArgo (.Capabilities.APIVersions.Has "thalweg.io/v1alpha1/Cluster") -}}
+{{- if and .Values.operator.enabled (or (eq $create "always") (and (eq $create "auto") $isKnown)) -}}
 true
 {{- end -}}
 {{- end -}}
@@ -151,8 +154,12 @@ field to 1 when it leaves a manifest. The Job prevents that, except where Helm a
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-broker" (include "thalweg.fullname" .)) -}}
 {{- /* An upgrade without a StatefulSet creates it again for pods that run. */ -}}
 {{- $canHandOver := and (not $set) (not (and .Release.IsUpgrade (include "thalweg.security" . | fromJson).lookups)) -}}
-{{- range dig "metadata" "managedFields" (list) $set -}}
-{{- if and (eq .operation "Apply") (ne .manager "thalweg-operator") -}}{{- $canHandOver = true -}}{{- end -}}
+{{- $writers := list -}}
+{{- range dig "metadata" "managedFields" (list) $set -}}{{- $writers = append $writers (printf "%s %s" .manager .operation) -}}{{- end -}}
+{{- range $helm := list "helm" "helm-controller" -}}
+{{- if and (has (printf "%s Apply" $helm) $writers) (not (has (printf "%s Update" $helm) $writers)) (not (hasPrefix "v3" $.Capabilities.HelmVersion.Version)) -}}
+{{- $canHandOver = true -}}
+{{- end -}}
 {{- end -}}
 {{- if or (dig "metadata" "annotations" "thalweg.dev/replicas-owner" "" $set) (and $canHandOver (include "thalweg.hasPrepare" .)) -}}
 true
@@ -160,12 +167,12 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* The number of brokers right after this change. With the operator, that is the present number. */}}
+{{/* The number of brokers right after this change. With the operator, that is never less than the present number. */}}
 {{- define "thalweg.brokerReplicas" -}}
 {{- $replicas := int .Values.broker.replicas -}}
 {{- if and .Values.operator.enabled (ne .Values.operator.cluster.create "never") -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-broker" (include "thalweg.fullname" .)) -}}
-{{- $replicas = int .spec.replicas -}}
+{{- $replicas = max $replicas (int .spec.replicas) -}}
 {{- end -}}
 {{- end -}}
 {{- $replicas -}}

@@ -40,7 +40,7 @@ pub(super) fn drained(ids: RangeInclusive<i32>, cluster: Result<ClusterView, Str
     let cluster = cluster.map_err(|why| {
         format!(
             "this change leaves {stay} of {all} brokers, and the cluster does not say whether the others are drained: {why}. Keep \
-             broker.replicas at {all} until it answers"
+             broker.replicas at {all} until it answers. If you know that they are drained, set prepare.enabled to false for this change"
         )
     })?;
     let mut brokers = ids.rev().filter_map(|id| cluster.broker(id));
@@ -65,9 +65,13 @@ pub(super) fn keeps_replicas(name: &str, set: Option<&StatefulSet>) -> Result<()
              for this one change"
         ));
     };
-    let is_applied_on_server = set.managed_fields().iter().any(|fields| {
-        fields.operation.as_deref() == Some("Apply") && fields.manager.as_deref() != Some(FIELD_MANAGER)
-    });
+    let managers = |operation| {
+        let entries =
+            set.managed_fields().iter().filter(move |fields| fields.operation.as_deref() == Some(operation));
+        entries.filter_map(|fields| fields.manager.as_deref())
+    };
+    let is_applied_on_server = managers("Apply")
+        .any(|manager| manager != FIELD_MANAGER && managers("Update").all(|other| other != manager));
     if is_applied_on_server
         || [REPLICAS_OWNER, LAST_APPLIED].iter().any(|key| set.annotations().contains_key(*key))
     {
@@ -128,6 +132,8 @@ mod tests {
             |manager, operation| json!({"managedFields": [{"manager": manager, "operation": operation}]});
         assert!(check(managed("helm", "Apply")));
         assert!(!check(managed("helm", "Update")) && !check(managed(FIELD_MANAGER, "Apply")));
+        let both = ["Apply", "Update"].map(|operation| json!({"manager": "helm", "operation": operation}));
+        assert!(!check(json!({"managedFields": both})), "after a rollback to the client's method");
         assert!(check(json!({"annotations": {LAST_APPLIED: "{}"}})));
         assert!(check(json!({"annotations": {REPLICAS_OWNER: "operator"}})));
         assert!(keeps_replicas("demo-broker", None).is_err());

@@ -94,8 +94,13 @@ pub async fn prepare(
     let name = format!("{}-broker", release.name);
     let brokers = sets.get_opt(&name).await?;
     let controllers = sets.get_opt(&format!("{}-controller", release.name)).await?;
+    let secrets = Api::default_namespaced(client.clone());
     if let Some(servers) = controllers.as_ref().or(brokers.as_ref()) {
         checks::modes(release, servers).map_err(PrepareError::Refused)?;
+        // `kubectl apply` does not wait for this Job, so the StatefulSet may have the new modes already.
+        if servers.metadata.generation > Some(1) {
+            secrets::check_guesses(&secrets, release).await?;
+        }
     }
     let running = match &brokers {
         Some(set) => set_view(set).replicas,
@@ -107,7 +112,7 @@ pub async fn prepare(
     if !release.sets_replicas && running > 1 {
         checks::keeps_replicas(&name, brokers.as_ref()).map_err(PrepareError::Refused)?;
     }
-    secrets::create_missing(&Api::default_namespaced(client.clone()), release).await?;
+    secrets::create_missing(&secrets, release).await?;
     if !release.sets_replicas && brokers.is_some() {
         hand_over(&sets, &name).await?;
     }

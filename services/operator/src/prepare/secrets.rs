@@ -14,6 +14,21 @@ const NAMES: &str = "thalweg.dev/names";
 /// The number of characters in the administrator's token.
 const TOKEN_LENGTH: usize = 48;
 
+/// Refuses a guessed mode for a release that existed before, unless it has the Secrets of that mode.
+pub(super) async fn check_guesses(api: &Api<Secret>, release: &Release) -> Result<(), PrepareError> {
+    for (value, mode, suffix) in
+        [("tls.mode", &release.tls, "ca"), ("accessControl.mode", &release.access, "admin-token")]
+    {
+        let name = format!("{}-{suffix}", release.name);
+        if mode.is_guessed && api.get_opt(&name).await?.is_none() {
+            return Err(PrepareError::Refused(format!(
+                "the release exists and has no Secret {name}: set {value} to off to leave it as it is, or to required if it never ran"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Creates what the release needs and does not have. A CA or a token is never replaced.
 pub(super) async fn create_missing(api: &Api<Secret>, release: &Release) -> Result<(), PrepareError> {
     if let Some(certificate) = &release.certificate {

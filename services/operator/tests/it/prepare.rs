@@ -82,7 +82,12 @@ async fn a_refused_change_writes_nothing() {
     let api = FakeApi::start().await;
     put_set(&api, 4);
     let guessed = json!({"tls": {"mode": "required", "isGuessed": true}});
-    assert!(run(&api, guessed).await.unwrap_err().contains("set tls.mode to off"));
+    assert!(run(&api, guessed.clone()).await.unwrap_err().contains("set tls.mode to off"));
+    api.change(&set_path(), |set| {
+        set["metadata"]["annotations"] = json!({"thalweg.dev/tls": "required"});
+        set["spec"]["serviceName"] = json!("changed");
+    });
+    assert!(run(&api, guessed).await.unwrap_err().contains("has no Secret demo-ca"));
     assert!(run(&api, json!({"lastBroker": 3})).await.unwrap_err().contains("broker 4 is not drained"));
     assert!(run(&api, json!({"setsReplicas": false})).await.unwrap_err().contains("would reset"));
     api.delete(&set_path());

@@ -97,7 +97,10 @@ async fn prepare_release(global: &Global, release: &str) -> Result<(), CliError>
         let client = connect(global).await.map_err(|error| error.to_string())?;
         client.admin().describe_cluster().await.map(cluster_view).map_err(|error| error.to_string())
     };
-    prepare(&kubernetes, &release, describe).await.map_err(CliError::failed)?;
+    prepare(&kubernetes, &release, describe).await.map_err(|error| {
+        CliError::failed(error)
+            .with_hint("after a refused rollback, Helm accepts upgrades again once you roll back to the revision that is deployed")
+    })?;
     print_line("the release is prepared")
 }
 
