@@ -12,7 +12,9 @@ const REPLICAS_OWNER: &str = "thalweg.dev/replicas-owner";
 
 /// Checks the new modes against those of the existing `servers`.
 pub(super) fn modes(release: &Release, servers: &StatefulSet) -> Result<(), String> {
-    let run = servers.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0) > 0;
+    // During a rolling update, the annotations are those of the new pods. The way back must stay open.
+    let status = servers.status.as_ref().filter(|status| status.current_revision == status.update_revision);
+    let run = status.and_then(|status| status.ready_replicas).unwrap_or(0) > 0;
     let tls = ("tls.mode", "thalweg.dev/tls", &release.tls);
     for (value, annotation, new) in
         [tls, ("accessControl.mode", "thalweg.dev/access-control", &release.access)]
