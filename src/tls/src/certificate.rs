@@ -141,8 +141,9 @@ fn read_name(reader: BERReader<'_, '_>) -> ASN1Result<Name> {
 
 fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<Duration> {
     let field = reader.read_tagged_der()?;
-    // Certificates have their times in UTC. The library panics for some other zones.
-    let text = Some(field.value()).filter(|text| text.ends_with(b"Z"));
+    // The time in a certificate is digits and a `Z` (RFC 5280). The library panics for some other forms.
+    let text = Some(field.value())
+        .filter(|text| text.strip_suffix(b"Z").is_some_and(|digits| digits.iter().all(u8::is_ascii_digit)));
     let seconds = text.and_then(|text| match field.tag() {
         TAG_UTCTIME => UTCTime::parse(text).map(|time| time.datetime().unix_timestamp()),
         _ => GeneralizedTime::parse(text).map(|time| time.datetime().unix_timestamp()),
@@ -187,9 +188,9 @@ mod tests {
             parse_ber(&[&[0x18, u8::try_from(text.len()).unwrap()], text.as_bytes()].concat(), read_time).ok()
         };
         assert_eq!(time("20330518033320Z"), Some(Duration::from_secs(2_000_000_000)));
-        assert_eq!(time("99991231235959-2359"), None);
-        for odd in ["99991231235959-2359Z", "99991231235960Z", "9999123123.9999999999999Z", "Z"] {
-            time(odd);
+        assert_eq!(time("99991231235960Z"), time("99991231235959Z"));
+        for odd in ["99991231235959-2359", "99991231235959-2359Z", "9999123123.9999999999999Z", "Z"] {
+            assert_eq!(time(odd), None, "{odd}");
         }
     }
 }
