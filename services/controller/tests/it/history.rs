@@ -78,10 +78,10 @@ async fn after_a_restore_the_replica_with_the_longest_log_leads() {
 
     // Create topics until the version is higher than the watcher's.
     for n in 0.. {
+        group.create_in_the_end(1, &format!("new-{n}")).await;
         if group.image_in_the_end(1).await.version() > position.version {
             break;
         }
-        group.create_in_the_end(1, &format!("new-{n}")).await;
     }
     let from = wire::WatchImageRequest {
         from_version: position.version.get(),
