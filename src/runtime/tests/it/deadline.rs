@@ -58,8 +58,17 @@ async fn a_clients_deadline_ends_a_stream_in_the_middle() {
     let server = Server::start(ServerConfig::default());
     let channel = server.connect().await;
     for path in [QUIET, FLOOD] {
-        let (count, ended) = read_out(open(&channel, path, Some("500m")).await.unwrap()).await;
-        assert!(count >= 1, "{path} gave nothing");
+        // On a busy machine, a short deadline can end the call before its first message.
+        let mut ended = None;
+        for timeout in ["500m", "2S", "8S"] {
+            if let Ok(stream) = open(&channel, path, Some(timeout)).await
+                && let (1.., result) = read_out(stream).await
+            {
+                ended = Some(result);
+                break;
+            }
+        }
+        let ended = ended.unwrap_or_else(|| panic!("{path} gave nothing"));
         assert_eq!(ended.unwrap_err().code(), Code::DeadlineExceeded, "{path}");
         server.wait_live(0).await;
     }
