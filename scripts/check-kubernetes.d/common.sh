@@ -2,7 +2,6 @@
 # Shared by the scripts in this folder. Reads their arguments, creates their namespace, and changes to an empty folder.
 set -euo pipefail
 image=${1:?"usage: $0 IMAGE:TAG [OLD_IMAGE:TAG]"}
-# shellcheck disable=SC2034 # only some scripts use it
 old_image=${2:-$image}
 client_image=$image
 chart=$(cd "$(dirname "$0")/../../helm/thalweg" && pwd)
@@ -77,6 +76,17 @@ with_values() { # IMAGE HELM_ARGS...: runs helm with the image and with small po
 deploy() { # IMAGE [HELM_FLAGS...]: installs or upgrades the release. Helm's output is in the file `notes`
     must with_values "$1" upgrade --install "${@:2}"
     cp output notes
+}
+
+unpack_old_chart() { git -C "$chart/../.." archive d6024d5 helm deploy | tar --extract; } # into $work/helm/thalweg
+
+deploy_old() { # [HELM_FLAGS...]: installs OLD_IMAGE with a released chart, because the present chart needs the present image
+    local chart=$chart
+    if [ "$old_image" != "$image" ]; then
+        unpack_old_chart
+        chart=$work/helm/thalweg
+    fi
+    deploy "$old_image" "$@"
 }
 
 wait_for_rollout() {
