@@ -165,12 +165,9 @@ impl ControllerLink {
         me: BrokerId,
         within: Duration,
     ) -> Result<Range<i64>, ApiError> {
-        let Some(epoch) = self.epoch() else {
-            return Err(ApiError::new(
-                ErrorCode::ControllerNotAvailable,
-                "the broker is not registered yet; retry",
-            ));
-        };
+        let not_registered =
+            || ApiError::new(ErrorCode::ControllerNotAvailable, "the broker is not registered yet; retry");
+        let epoch = self.epoch().ok_or_else(not_registered)?;
         let request = internal::AllocateProducerIdsRequest { broker_id: me.get(), broker_epoch: epoch.get() };
         // If an answer is lost, its block is never used. There are enough ids for that.
         let block = self
@@ -180,7 +177,12 @@ impl ControllerLink {
                 let request = timed(request, within);
                 async move { Ok(client.allocate_producer_ids(request).await?.into_inner()) }
             })
-            .await?;
+            .await
+            .map_err(|error| match error.code {
+                // This concerns the broker. The client that waits for an id can retry.
+                ErrorCode::BrokerNotRegistered | ErrorCode::StaleBrokerEpoch => not_registered(),
+                _ => error,
+            })?;
         Ok(block.first_id..block.first_id.saturating_add(block.count.max(0).into()))
     }
 }

@@ -25,7 +25,7 @@ pub fn all(node: &Node) -> Vec<TopicPartition> {
 
 /// Checks that transactional ids can exist, for a call that does not create one.
 ///
-/// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `UNKNOWN_TRANSACTIONAL_ID`.
+/// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `COORDINATOR_NOT_AVAILABLE`, `UNKNOWN_TRANSACTIONAL_ID`.
 pub async fn check_topic(node: &Node) -> Result<(), ApiError> {
     if has_topic(node) {
         return Ok(());
@@ -35,6 +35,12 @@ pub async fn check_topic(node: &Node) -> Result<(), ApiError> {
     node.wait_for_current_metadata().await;
     if has_topic(node) {
         return Ok(());
+    }
+    // After a loss of the metadata, the controllers restore the topic from what the brokers have set aside.
+    let set_aside = node.engine.replicas.logs().set_aside();
+    if set_aside.iter().any(|log| log.partition.topic.as_str() == TRANSACTIONS_TOPIC) {
+        let message = "the states of transactions are set aside and not restored yet; retry";
+        return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
     }
     let message =
         "no transactional id was used in this cluster yet. A producer creates one with InitProducer";

@@ -90,13 +90,13 @@ impl Coordinator {
             Err(error) if !is_decision(&error) => return Err(TransactionError::Undecided(error)),
             Err(error) => error,
         };
-        // The coordinator does not remember how the transactions of an earlier producer ended, and a broker
-        // may have repeated this call. Readers can tell.
-        if error.code() == Some(ErrorCode::ProducerFenced)
-            && let Some((at, offset)) = written
-            && self.is_readable(at, *offset).await.map_err(TransactionError::Undecided)?
+        // A broker may have repeated this call. If the coordinator has lost the id or has given it to another
+        // producer since, it may not know how the transaction ended. Readers can tell.
+        if let Some(code @ (ErrorCode::ProducerFenced | ErrorCode::UnknownTransactionalId)) = error.code()
+            && self.is_committed(written).await.map_err(TransactionError::Undecided)?
         {
-            return Ok(End { committed: true, next: None });
+            let next = self.next_after(code, identity).await.map_err(TransactionError::Undecided)?;
+            return Ok(End { committed: true, next });
         }
         *maybe_committed = false;
         Err(self.explain(error))
@@ -117,22 +117,29 @@ impl Coordinator {
             Some(ErrorCode::InvalidTransactionState) if maybe_committed => {
                 (true, self.end(identity, Outcome::Commit).await?)
             }
-            // The server has aborted the transaction itself, or the id has expired.
-            Some(
-                ErrorCode::TransactionTimedOut
-                | ErrorCode::TransactionAborted
-                | ErrorCode::UnknownTransactionalId,
-            ) => (false, self.init_producer(Some(identity)).await?),
-            Some(ErrorCode::ProducerFenced) => {
-                let committed = match written.filter(|_| maybe_committed) {
-                    Some((at, offset)) => self.is_readable(at, *offset).await?,
-                    None => false,
-                };
-                return Ok(End { committed, next: None });
+            // The server has aborted the transaction itself.
+            Some(ErrorCode::TransactionTimedOut | ErrorCode::TransactionAborted) => {
+                (false, self.init_producer(Some(identity)).await?)
+            }
+            Some(code @ (ErrorCode::ProducerFenced | ErrorCode::UnknownTransactionalId)) => {
+                let committed = maybe_committed && self.is_committed(written).await?;
+                return Ok(End { committed, next: self.next_after(code, identity).await? });
             }
             _ => return Err(error),
         };
         Ok(End { committed, next: Some(next) })
+    }
+
+    /// The identity for the next transaction, after the coordinator has refused this one with `code`. `None`:
+    /// another producer has taken over.
+    async fn next_after(&self, code: ErrorCode, identity: Identity) -> Result<Option<Identity>, ClientError> {
+        if code == ErrorCode::ProducerFenced {
+            return Ok(None);
+        }
+        match self.init_producer(Some(identity)).await {
+            Err(error) if error.code() == Some(ErrorCode::ProducerFenced) => Ok(None),
+            answer => answer.map(Some),
+        }
     }
 
     /// Adds a consumer's offsets to a transaction. Returns one result for each offset.
@@ -163,9 +170,10 @@ impl Coordinator {
         Ok(answer.results)
     }
 
-    /// Whether readers of committed records see the record at this offset. Waits until its transaction has
-    /// ended in the partition.
-    async fn is_readable(&self, at: &TopicPartition, offset: Offset) -> Result<bool, ClientError> {
+    /// Whether readers of committed records see this record of a transaction. Waits until the transaction has
+    /// ended in the partition. A transaction without records counts as aborted.
+    async fn is_committed(&self, written: Option<&(TopicPartition, Offset)>) -> Result<bool, ClientError> {
+        let Some(&(ref at, offset)) = written else { return Ok(false) };
         let (topic, partition) = (at.topic.as_str(), at.partition);
         let config = self.client.config();
         let mut backoff = Backoff::new(config.retry_backoff, config.retry_backoff_max);
@@ -242,7 +250,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a commit that is refused in this way has not happened, and never will.
+/// Whether the coordinator would refuse a repeated commit in the same way.
 fn is_decision(error: &ClientError) -> bool {
     use ErrorCode as E;
     matches!(

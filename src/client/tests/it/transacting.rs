@@ -152,6 +152,19 @@ async fn a_commit_whose_answer_is_lost_in_a_takeover_is_found_in_the_log() {
 }
 
 #[tokio::test]
+async fn a_commit_that_the_coordinator_has_forgotten_is_found_in_the_log() {
+    let cluster = Cluster::start(1).await;
+    let mut producer = start(&cluster).await;
+    for (value, fault) in [("a", CallFault::LoseAnswerAndId), ("b", CallFault::None)] {
+        let mut transaction = producer.begin().await.unwrap();
+        send_all(&transaction, &[value]).await;
+        cluster.lock().transactions.faults.push_back(fault);
+        transaction.commit().await.unwrap();
+    }
+    assert_eq!(committed(&cluster), ["a", "b"]);
+}
+
+#[tokio::test]
 async fn without_a_server_the_result_is_found_later() {
     for commits in [true, false] {
         let (cluster, wire) = (Cluster::start(1).await, Wire::default());

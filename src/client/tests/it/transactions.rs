@@ -26,6 +26,8 @@ pub enum CallFault {
     LoseAnswerAndTakeOver,
     /// Another producer takes over the id, and the call is lost.
     LoseAndTakeOver,
+    /// Like `LoseAnswer`, and the coordinator loses the id.
+    LoseAnswerAndId,
     Refuse(ErrorCode),
 }
 
@@ -178,6 +180,9 @@ impl Cluster {
         let answer = call(&mut state);
         if let CallFault::LoseAnswerAndTakeOver = fault {
             state.take_over(id);
+        }
+        if let CallFault::LoseAnswerAndId = fault {
+            state.transactions.ids.remove(id);
         }
         drop(state);
         self.changed();
