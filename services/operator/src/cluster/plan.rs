@@ -342,14 +342,14 @@ fn check_settled(seen: &Observed, cluster: &ClusterView) -> Plan {
         let since = seen.quiet_since.filter(|since| *since <= seen.now).unwrap_or(seen.now);
         let quiet = Duration::try_from(seen.now.duration_since(since)).unwrap_or_default();
         if quiet < seen.quiet {
-            let message = "all brokers are there; whether partitions begin to move is waited for".to_owned();
+            let message = "all brokers are running; waiting to see whether partitions move".to_owned();
             let plan = Plan::moving(ClusterAction::Wait, "Balancing", message);
             return Plan { quiet_since: Some(since), ..plan };
         }
     }
     if cluster.under_replicated > 0 {
         let message = format!("{} partitions have replicas that are not in sync", cluster.under_replicated);
-        return degraded("UnderReplicated", message);
+        return degraded("UnderReplicated", message + &stopped_broker(cluster));
     }
     let message = format!("{} brokers serve", seen.desired);
     Plan::new(ClusterAction::Wait, Phase::Done, "AsWanted", message)
@@ -358,10 +358,19 @@ fn check_settled(seen: &Observed, cluster: &ClusterView) -> Plan {
 /// The reason and the message, if the cluster cannot serve some calls.
 pub(super) fn unavailable(cluster: &ClusterView) -> Option<(&'static str, String)> {
     if cluster.offline > 0 {
-        return Some(("OfflinePartitions", format!("{} partitions have no leader", cluster.offline)));
+        let message = format!("{} partitions have no leader{}", cluster.offline, stopped_broker(cluster));
+        return Some(("OfflinePartitions", message));
     }
     let message = "no controller leads: nothing about topics and brokers can change";
     (cluster.controller_leader == 0).then(|| ("NoController", message.to_owned()))
+}
+
+/// The end of a message that names a broker that holds replicas and does not run. Empty if there is none.
+fn stopped_broker(cluster: &ClusterView) -> String {
+    let stopped = cluster.brokers.iter().rfind(|broker| broker.fenced && broker.replicas > 0);
+    stopped.map_or_else(String::new, |broker| {
+        format!("; broker {} holds {} replicas and does not run", broker.id, broker.replicas)
+    })
 }
 
 #[cfg(test)]

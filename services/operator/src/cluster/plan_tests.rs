@@ -185,6 +185,15 @@ fn raising_the_number_again_cancels_the_drain() {
 }
 
 #[test]
+fn a_stopped_broker_without_a_pod_is_named() {
+    let mut now = seen(3, 3);
+    cluster(&mut now).brokers.push(BrokerView { fenced: true, ..broker(4, 39) });
+    cluster(&mut now).offline = 4;
+    let message = "4 partitions have no leader; broker 4 holds 39 replicas and does not run";
+    assert_eq!(decide(&now).message, message);
+}
+
+#[test]
 fn a_broker_that_holds_data_is_never_left_without_its_pod() {
     let mut now = seen(3, 3);
     now.removing = Some(4);
