@@ -36,6 +36,7 @@ pub struct Transactions {
     pub ids: BTreeMap<String, Entry>,
     pub faults: VecDeque<CallFault>,
     pub end_calls: usize,
+    lost_ids: usize,
 }
 
 /// A transactional id.
@@ -61,7 +62,7 @@ impl State {
     /// Gives the id a new producer epoch, and aborts its open transaction.
     pub fn take_over(&mut self, id: &str) -> (i64, i16) {
         self.finish(id, false, Some(ErrorCode::ProducerFenced));
-        let next = 1_000 + self.transactions.ids.len() as i64;
+        let next = 1_000 + (self.transactions.ids.len() + self.transactions.lost_ids) as i64;
         let entry = self.transactions.ids.entry(id.to_owned()).or_default();
         match entry.producer {
             0 => entry.producer = next,
@@ -183,6 +184,7 @@ impl Cluster {
         }
         if let CallFault::LoseAnswerAndId = fault {
             state.transactions.ids.remove(id);
+            state.transactions.lost_ids += 1;
         }
         drop(state);
         self.changed();
