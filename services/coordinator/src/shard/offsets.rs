@@ -219,7 +219,8 @@ impl Shard {
         topics: &dyn ImageTopics,
     ) -> Result<Vec<v1::CommittedOffset>, Unreadable> {
         let group = self.group(id);
-        group.check_reader(&wire::committer(&request.member_id, request.member_epoch, "")?)?;
+        let caller = wire::committer(&request.member_id, request.member_epoch, "")?;
+        group.check_reader(&caller)?;
         wire::check_named(&request.topics, "topics", self.config.max_named)?;
         let mut found: BTreeMap<&(TopicName, PartitionId), &CommittedOffset> = BTreeMap::new();
         let must_be_stable = request.require_stable.unwrap_or(!request.member_id.is_empty());
@@ -231,8 +232,12 @@ impl Shard {
             found.extend(&group.offsets);
             waits_for = group.pending.iter().find(undecided);
         }
+        let mut unknown_ids = BTreeSet::new();
         for topic in &request.topics {
-            let Some(name) = wire::named(topic, topics)? else { continue };
+            let Some(name) = wire::named(topic, topics)? else {
+                unknown_ids.insert(&topic.topic_id[..]);
+                continue;
+            };
             if topic.partitions.is_empty() {
                 found.extend(group.offsets_of(&name));
                 waits_for = waits_for.or_else(|| group.pending.of_topic(&name).find(undecided));
@@ -245,6 +250,23 @@ impl Shard {
         }
         if let Some((at, _)) = waits_for {
             return Err(Unreadable::Undecided(at.clone()));
+        }
+        if !unknown_ids.is_empty() {
+            let is_named =
+                |offset: &CommittedOffset| offset.topic.is_some_and(|id| unknown_ids.contains(&id.0[..]));
+            found.extend(group.offsets.iter().filter(|(_, offset)| is_named(offset)));
+        }
+        if let Committer::Member(member, ..) = &caller
+            && let Some(member) = group.members.get(member)
+            && found.iter().any(|((name, partition), offset)| {
+                let at = offset.topic.map(|topic| TopicIdPartition { topic, partition: *partition });
+                topics.topic(name).is_none() && at.is_some_and(|at| member.current.holds(&at).is_some())
+            })
+        {
+            // The topic may be set aside. Without its offset, the member would skip or repeat records after
+            // the restore.
+            let message = "a topic of the member does not exist at the moment; send a heartbeat, and retry";
+            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
         }
         // Ignore offsets of deleted topics.
         found.retain(|(name, _), _| topics.topic(name).is_some());

@@ -298,6 +298,27 @@ fn a_group_starts_from_the_beginning_of_a_recreated_topic() {
 }
 
 #[test]
+fn a_member_is_not_told_that_a_missing_topic_of_its_own_has_no_offsets() {
+    let mut rig = Rig::new(1);
+    let mut a = Client::new("g", "a");
+    a.join(&mut rig).unwrap();
+    a.commit(&mut rig, &[(0, 5)]).unwrap();
+    let by_id = v1::TopicPartitions { topic_id: rig.topic_id("t").0.to_vec().into(), ..Default::default() };
+    let by_name = v1::TopicPartitions { topic: "t".to_owned(), ..Default::default() };
+    let fetch = |a: &Client, topics| {
+        let (group_id, member_id, member_epoch) = ("g".to_owned(), "a".to_owned(), a.epoch);
+        read(v1::FetchOffsetsRequest { group_id, member_id, member_epoch, topics, require_stable: None })
+    };
+    rig.delete("t");
+    for topics in [vec![], vec![by_id], vec![by_name]] {
+        assert_eq!(rig.ask(fetch(&a, topics)).unwrap_err().code, ErrorCode::CoordinatorNotAvailable);
+    }
+    rig.pass(10_000);
+    settle(&mut rig, &mut [&mut a]);
+    assert_eq!(offsets(rig.ask(fetch(&a, vec![])).unwrap()), []);
+}
+
+#[test]
 fn a_group_whose_members_are_away_restarts_all_partitions_of_a_recreated_topic() {
     let mut rig = Rig::new(2);
     let mut a = Client::new("g", "a");
