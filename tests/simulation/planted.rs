@@ -45,9 +45,16 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::CommitBeforeDurable => 9,
-        Bug::HighWatermarkAhead | Bug::MarkerBeforeDecision => 3,
-        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::UnfencedOwner => 2,
+        Bug::MarkerBeforeDecision => 22,
+        Bug::CommitBeforeDurable => 11,
+        Bug::WriteWithoutJoining => 9,
+        Bug::HighWatermarkAhead => 3,
+        Bug::CommitOfAnybody
+        | Bug::InSyncWithoutEnd
+        | Bug::UnfencedOwner
+        | Bug::TrustsAbortIndex
+        | Bug::MoveBeforeGivenBack
+        | Bug::AckBeforeSync => 2,
         _ => 1,
     }
 }
