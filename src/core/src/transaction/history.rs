@@ -13,7 +13,7 @@ pub const MAX_RUNS: usize = 32;
 pub struct History(Vec<(ProducerIdentity, Outcome)>);
 
 impl History {
-    /// The history with these runs. Keeps the newest [`MAX_RUNS`].
+    /// The history with these runs. Keeps the newest `MAX_RUNS`.
     pub fn of(mut runs: Vec<(ProducerIdentity, Outcome)>) -> History {
         runs.drain(..runs.len().saturating_sub(MAX_RUNS));
         History(runs)
