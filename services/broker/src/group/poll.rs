@@ -28,7 +28,7 @@ use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::group::state::Partitions;
 use thalweg_core::group::timeouts::DEFAULT_SESSION_TIMEOUT;
 use thalweg_core::group::{Attempt, GroupId, MemberEpoch, MemberId};
-use thalweg_core::{ErrorCode, PartitionId, TopicName};
+use thalweg_core::{ErrorCode, PartitionId, Timestamp, TopicName};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -95,6 +95,11 @@ pub async fn join(
     let member_id = options.member.to_string();
     let cursor = cursor.encode(options.group.as_str(), &member_id);
     Ok(v1::JoinResponse { member_id, member_epoch: epoch.0, cursor })
+}
+
+/// Whether the next automatic commit is due. The last one may have its time from a broker whose clock is ahead.
+fn is_commit_due(last: Timestamp, now: Timestamp, every: Duration) -> bool {
+    u128::from(now.millis_since(last).unsigned_abs()) >= every.as_millis()
 }
 
 /// Serves Poll. Keep the charge as long as the answer.
@@ -230,8 +235,7 @@ impl<'a> Polling<'a> {
     async fn commit_if_due(&mut self) -> Result<(), ApiError> {
         let Some(every) = self.cursor.auto_commit else { return Ok(()) };
         let now = self.node.engine.clock.now();
-        let age = now.millis_since(self.cursor.committed_at);
-        let is_due = u128::try_from(age).is_ok_and(|age| age >= every.as_millis());
+        let is_due = is_commit_due(self.cursor.committed_at, now, every);
         let gives_back = self.cursor.partitions.values().any(|state| state.is_revoking);
         if !is_due && !gives_back {
             return Ok(());
@@ -417,4 +421,15 @@ fn paused(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Partitions, Api
 /// A message that says why a partition cannot be read.
 pub fn partition_error(topic: &TopicName, at: TopicIdPartition, error: &ApiError) -> v1::PartitionData {
     crate::read::partition_error(topic.to_string(), at.partition.get(), 0, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_was_ahead_does_not_stop_automatic_commits() {
+        let is_due = |last| is_commit_due(Timestamp(last), Timestamp(10_000), Duration::from_secs(1));
+        assert_eq!([9_000, 9_001, 10_100, 2_000_000].map(is_due), [true, false, false, true]);
+    }
 }
