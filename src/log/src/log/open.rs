@@ -14,7 +14,7 @@ use crate::journal::JournaledRecords;
 use crate::leader_epoch::{self, EpochStart, LeaderEpochFile, LeaderEpochs};
 use crate::pool::Memory;
 use crate::producer_state::{EndedTransaction, ProducerStates};
-use crate::segment::{LOG_EXTENSION, Location, Segment, finish_swaps};
+use crate::segment::{BatchScan, LOG_EXTENSION, Location, Segment, finish_swaps};
 use crate::tail::Tail;
 use crate::volume::Volume;
 use std::collections::BTreeSet;
@@ -333,10 +333,11 @@ fn find_segments(
     }
     // A crash or a full disk during a roll may leave an empty last segment. It is not needed, and may be
     // inside the range of another segment. But after an empty segment for lost records, it shows where they
-    // end.
+    // end. And after a file with the batches of a later segment, it shows that they are out of place.
     while let [.., before, last] = &segments[..]
         && last.size() == 0
         && !(before.size() == 0 && Some(last.base()) <= open.recovery_point)
+        && first_offset(before).is_none_or(|first| first < last.base())
     {
         last.remove()?;
         segments.pop();
@@ -352,6 +353,12 @@ fn find_segments(
         segments = start_at(location, config, &[], log_start)?;
     }
     Ok((segments, aborts))
+}
+
+/// The offset of the first batch in a segment's file, if it can be read.
+fn first_offset(segment: &Segment) -> Option<Offset> {
+    let file = segment.open_file().ok()?;
+    Some(BatchScan::headers(&*file, 0, segment.size()).next().ok()??.header.base_offset)
 }
 
 /// The base offset and the extension in the name of a segment's file.

@@ -280,6 +280,24 @@ fn c11_after_a_crash_no_swapped_or_broken_segment_leaves_a_gap_that_nobody_knows
 }
 
 #[test]
+fn swapped_segments_are_still_known_after_another_start() {
+    for (at, is_clean) in (0..segments(&filled()).len() - 1).flat_map(|at| [(at, true), (at, false)]) {
+        let sim = filled();
+        let all = segments(&sim);
+        swap(&sim, &all[at], &all[at + 1]);
+        let (manager, log) = start(&sim);
+        let before = (readable(&log), log.log_end_offset());
+        if is_clean {
+            manager.close(None).unwrap();
+        }
+        drop((manager, log));
+        let (_manager, log) = start(&sim);
+        assert!(!log.damaged().is_empty(), "segment {at}");
+        assert_eq!((readable(&log), log.log_end_offset()), before, "segment {at}");
+    }
+}
+
+#[test]
 fn c11_a_file_that_is_lost_while_the_log_is_open_is_noticed_by_a_read() {
     let sim = filled();
     let (manager, log) = start(&sim);
