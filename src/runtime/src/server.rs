@@ -9,6 +9,7 @@
 
 mod accept;
 mod addresses;
+mod authority;
 pub(crate) mod config;
 mod connection;
 mod grpc;

@@ -51,7 +51,12 @@ async fn reflection_lists_the_services_and_describes_them() {
     for service in SERVICES.iter().chain(&["grpc.health.v1.Health"]) {
         assert!(names.contains(service), "{service} in {names:?}");
     }
-    for symbol in SERVICES.iter().chain(&["thalweg.v1.Record", "thalweg.v1.ProducerService.Produce"]) {
+    assert!(!names.iter().any(|name| name.starts_with("thalweg.internal.")), "{names:?}");
+    for symbol in SERVICES.iter().chain(&[
+        "google.rpc.ErrorInfo",
+        "thalweg.v1.Record",
+        "thalweg.v1.ProducerService.Produce",
+    ]) {
         match ask(MessageRequest::FileContainingSymbol((*symbol).to_owned())).await {
             MessageResponse::FileDescriptorResponse(files) => {
                 assert!(!files.file_descriptor_proto.is_empty(), "{symbol}");

@@ -42,6 +42,13 @@ pub enum BuildError {
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
+/// The services that [`GrpcServerBuilder::build`] adds.
+const STANDARD_SERVICES: [&str; 3] = [
+    "grpc.health.v1.Health",
+    "grpc.reflection.v1.ServerReflection",
+    "grpc.reflection.v1alpha.ServerReflection",
+];
+
 /// The result of serving and draining.
 #[must_use]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,13 +153,13 @@ impl GrpcServerBuilder {
     }
 
     fn reflection(&self) -> tonic_reflection::server::Builder<'static> {
-        let health = tonic_health::pb::FILE_DESCRIPTOR_SET;
-        self.descriptors
-            .iter()
-            .chain([&health])
-            .fold(tonic_reflection::server::Builder::configure(), |builder, encoded| {
-                builder.register_encoded_file_descriptor_set(encoded)
-            })
+        use tonic_reflection::server::Builder;
+        // Tools need the second set to show the details of errors.
+        let standard = [tonic_health::pb::FILE_DESCRIPTOR_SET, tonic_types::pb::FILE_DESCRIPTOR_SET];
+        let sets = self.descriptors.iter().copied().chain(standard);
+        let builder = sets.fold(Builder::configure(), Builder::register_encoded_file_descriptor_set);
+        // The descriptors also have the services of other ports.
+        self.names.iter().copied().chain(STANDARD_SERVICES).fold(builder, Builder::with_service_name)
     }
 }
 

@@ -4,13 +4,19 @@
 use std::io;
 
 use bytes::Bytes;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::net::BoxedIo;
+use crate::server::authority::AnyAuthority;
+use crate::server::linger;
 use crate::server::unread::Unread;
 
 /// The first bytes of every HTTP/2 client (RFC 9113, 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// The answer to a request in HTTP/1.
+const HTTP1_ANSWER: &str = "HTTP/1.1 505 HTTP Version Not Supported\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
+    This is a Thalweg server, and this port speaks gRPC over HTTP/2. Use the command `thalweg`, a gRPC client, or grpcurl.\n";
 
 /// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the
 /// connection without sending anything, as port probes do. Fails if the peer sends something else.
@@ -24,10 +30,15 @@ pub(super) async fn read_preface(mut io: BoxedIo) -> io::Result<Option<Unread>> 
         }
         len += read;
         if seen[..len] != PREFACE[..len] {
+            // A request in HTTP/1 begins with its method.
+            if seen[0].is_ascii_uppercase() {
+                io.write_all(HTTP1_ANSWER.as_bytes()).await?;
+                linger::close(io).await;
+            }
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak HTTP/2"));
         }
     }
-    Ok(Some(Unread::new(Bytes::from_static(PREFACE), io)))
+    Ok(Some(Unread::new(Bytes::from_static(PREFACE), Box::new(AnyAuthority::new(io)))))
 }
 
 #[cfg(test)]
