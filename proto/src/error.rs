@@ -12,11 +12,20 @@ use std::time::Duration;
 use thalweg_core::metadata::Refusal;
 use thalweg_core::topic_changes::Skipped;
 use thalweg_core::{BrokerId, CoordinatorId, ErrorCode, LeaderEpoch, Offset, Retriable};
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 use tonic_types::{BadRequest, ErrorInfo, FieldViolation, RetryInfo};
 
 /// The domain in `google.rpc.ErrorInfo`.
 pub const ERROR_DOMAIN: &str = "thalweg";
+/// The trailer with the name of the error's code.
+pub const CODE_TRAILER: &str = "thalweg-error-code";
+/// The trailer that says whether the same request may succeed: `true` or `false`.
+pub const RETRIABLE_TRAILER: &str = "thalweg-retriable";
+/// The trailer of a retriable error that says whether a write may have happened: `true` or `false`.
+pub const MAYBE_WRITTEN_TRAILER: &str = "thalweg-maybe-written";
+/// The header of an answer that names a part of the request that had no effect. It can be repeated.
+pub const WARNING_HEADER: &str = "thalweg-warning";
 /// The delay in the `RetryInfo` of retriable errors.
 const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -117,6 +126,38 @@ impl ApiError {
         self.code.retriable()
     }
 
+    /// Whether a write that got this retriable error may have happened nevertheless.
+    pub fn maybe_written(&self) -> bool {
+        use ErrorCode as E;
+        match self.code {
+            // A broker names the leader only if it has appended nothing.
+            E::NotLeader => self.detail.is_none(),
+            E::UnknownTopic
+            | E::UnknownPartition
+            | E::LeaderNotAvailable
+            | E::FencedLeaderEpoch
+            | E::UnknownLeaderEpoch
+            | E::OffsetNotAvailable
+            | E::NotEnoughReplicas
+            | E::ConcurrentTransactions
+            | E::Throttled => false,
+            _ => true,
+        }
+    }
+
+    /// What clients without the messages of `google.rpc` can read.
+    fn trailers(&self) -> MetadataMap {
+        let text = |is_so| MetadataValue::from_static(if is_so { "true" } else { "false" });
+        let is_retriable = self.retriable() != Retriable::No;
+        let mut trailers = MetadataMap::new();
+        trailers.insert(CODE_TRAILER, MetadataValue::from_static(self.code.as_str()));
+        trailers.insert(RETRIABLE_TRAILER, text(is_retriable));
+        if is_retriable {
+            trailers.insert(MAYBE_WRITTEN_TRAILER, text(self.maybe_written()));
+        }
+        trailers
+    }
+
     /// Converts the error to the status of a call.
     pub fn to_status(&self) -> Status {
         let mut details = vec![any(
@@ -155,7 +196,12 @@ impl ApiError {
         }
         let code = grpc_code(self.code);
         let body = tonic_types::pb::Status { code: code as i32, message: self.message.clone(), details };
-        Status::with_details(code, self.message.clone(), body.encode_to_vec().into())
+        Status::with_details_and_metadata(
+            code,
+            self.message.clone(),
+            body.encode_to_vec().into(),
+            self.trailers(),
+        )
     }
 
     /// Converts the error to a field of a response.
@@ -365,6 +411,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::UnreleasedInstance
         | E::ConcurrentTransactions
         | E::UnstableOffsets
+        | E::WriteInterrupted
         | E::AccessChanged => Code::Unavailable,
         E::RequestTimedOut => Code::DeadlineExceeded,
         E::Throttled => Code::ResourceExhausted,
@@ -416,6 +463,18 @@ mod tests {
             assert_eq!(ApiError::from_proto(&elsewhere.to_proto()), elsewhere);
             assert_eq!(ApiError::from_status(&elsewhere.to_status()), Some(elsewhere));
         }
+    }
+
+    #[test]
+    fn plain_trailers_say_whether_to_retry() {
+        let trailers = |code| {
+            let status = ApiError::new(code, "no").to_status();
+            let get = |name| status.metadata().get(name).map_or("-", |value| value.to_str().unwrap());
+            [CODE_TRAILER, RETRIABLE_TRAILER, MAYBE_WRITTEN_TRAILER].map(get).join(" ")
+        };
+        assert_eq!(trailers(ErrorCode::WriteInterrupted), "WRITE_INTERRUPTED true true");
+        assert_eq!(trailers(ErrorCode::LeaderNotAvailable), "LEADER_NOT_AVAILABLE true false");
+        assert_eq!(trailers(ErrorCode::MessageTooLarge), "MESSAGE_TOO_LARGE false -");
     }
 
     #[test]

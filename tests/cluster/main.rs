@@ -30,6 +30,7 @@ mod kill_rounds;
 mod many_partitions;
 mod metrics;
 mod operator;
+mod plain_clients;
 mod real_logs;
 mod replicated;
 mod restored;

@@ -2158,8 +2158,9 @@ pub struct Record {
 /// Plain records, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordSet {
-    /// At most 100,000 records with 400,000 headers in total. The encoded records of each partition take at most
-    /// max.message.bytes.
+    /// At most 100,000 records with 400,000 headers in total. Each record must fit max.message.bytes. If the
+    /// records of a partition together do not, the broker writes several batches (not with ROUTING_LEADER_ONLY).
+    /// Other records may then come between them, and after an error the first ones may be written.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Record>,
 }
@@ -2224,7 +2225,7 @@ pub enum ErrorCode {
     NotEnoughReplicasAfterAppend = 24,
     /// The request timed out. A write may or may not have happened. Status DEADLINE_EXCEEDED. Retry.
     RequestTimedOut = 25,
-    /// The log directory failed or is full. Nothing was appended. Status UNAVAILABLE. Retry.
+    /// The log directory failed or is full. If it failed, a write may have happened. Status UNAVAILABLE. Retry.
     StorageError = 26,
     /// The server has reached one of its limits. Status RESOURCE_EXHAUSTED. Retry after the delay in the
     /// details.
@@ -2306,6 +2307,9 @@ pub enum ErrorCode {
     PermissionDenied = 60,
     /// The caller's rights have changed, or cannot be checked at the moment. Status UNAVAILABLE. Retry.
     AccessChanged = 61,
+    /// The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER. The write may or may
+    /// not have happened. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
+    WriteInterrupted = 62,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2378,6 +2382,7 @@ impl ErrorCode {
             Self::Unauthenticated => "ERROR_CODE_UNAUTHENTICATED",
             Self::PermissionDenied => "ERROR_CODE_PERMISSION_DENIED",
             Self::AccessChanged => "ERROR_CODE_ACCESS_CHANGED",
+            Self::WriteInterrupted => "ERROR_CODE_WRITE_INTERRUPTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2453,6 +2458,7 @@ impl ErrorCode {
             "ERROR_CODE_UNAUTHENTICATED" => Some(Self::Unauthenticated),
             "ERROR_CODE_PERMISSION_DENIED" => Some(Self::PermissionDenied),
             "ERROR_CODE_ACCESS_CHANGED" => Some(Self::AccessChanged),
+            "ERROR_CODE_WRITE_INTERRUPTED" => Some(Self::WriteInterrupted),
             _ => None,
         }
     }
@@ -4008,6 +4014,10 @@ pub struct FetchStreamStart {
     /// Which broker may serve the stream. Default: any.
     #[prost(enumeration = "Routing", tag = "4")]
     pub routing: i32,
+    /// With ROUTING_ANY_BROKER: a partition fails if its next records are deleted, or if its leader changes or
+    /// cannot be reached. The client then assigns it again. Default: the broker continues by itself.
+    #[prost(bool, tag = "5")]
+    pub report_failures: bool,
 }
 /// Partitions to read.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8773,6 +8783,9 @@ pub struct SubscribeHeartbeat {
     /// Records that were deleted before the member read them. Each loss is reported once.
     #[prost(message, repeated, tag = "3")]
     pub skipped: ::prost::alloc::vec::Vec<SkippedRecords>,
+    /// The topics of the subscription that do not exist. The member reads them when they are created.
+    #[prost(string, repeated, tag = "4")]
+    pub missing_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The member that joins.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9357,7 +9370,8 @@ pub struct ResetResult {
 pub enum OffsetReset {
     /// Not set: the same as OFFSET_RESET_LATEST.
     Unspecified = 0,
-    /// At the end: only records that are written after that.
+    /// At the end: only records that are written after that. With Subscribe and Poll, the broker commits this
+    /// offset at once, so that a member that reconnects skips nothing.
     Latest = 1,
     /// At the first offset that still exists.
     Earliest = 2,

@@ -32,7 +32,12 @@ pub async fn connect_within(global: &Global, wait: Duration) -> Result<Client, C
             Err(error) if error.retriable() && begun.elapsed() < wait => {
                 tokio::time::sleep(RETRY_PAUSE).await
             }
-            connected => return connected.map_err(unconnected(global)),
+            Err(error) => return Err(unconnected(global)(error)),
+            Ok(client) => {
+                let notice = client.forwarding_notice();
+                tokio::spawn(async { notice.await.inspect(|notice| eprintln!("warning: {notice}")) });
+                return Ok(client);
+            }
         }
     }
 }

@@ -11,6 +11,7 @@ mod error;
 mod exported;
 mod format;
 mod global;
+mod ignored_flags;
 mod json;
 mod leader;
 mod lines;
@@ -54,6 +55,9 @@ pub fn main() -> ExitCode {
         && let Err(error) = args.resolve_start(&start_flags(matches))
     {
         return error.report();
+    }
+    for warning in ignored_flags::warnings(&matches) {
+        eprintln!("warning: {warning}");
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::ApiError;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 /// The largest answer to a control call, in bytes.
@@ -49,6 +49,8 @@ struct Inner {
     broker_watch: OnceLock<AbortOnDrop>,
     /// Notified when the client gets a producer, reader or consumer. Then the address task starts at once.
     in_use: Arc<Notify>,
+    /// The sentence about the first leader that could not be reached.
+    forwarding: watch::Sender<Option<String>>,
 }
 
 /// Aborts the task when dropped.
@@ -111,8 +113,18 @@ impl Client {
         let tracing = Tracing::of_process(env!("CARGO_PKG_NAME"));
         let broker_watch = OnceLock::new();
         let in_use = Arc::new(Notify::new());
-        let inner =
-            Inner { config, bootstrap, channels, metadata, first_endpoint, tracing, broker_watch, in_use };
+        let forwarding = watch::Sender::new(None);
+        let inner = Inner {
+            config,
+            bootstrap,
+            channels,
+            metadata,
+            first_endpoint,
+            tracing,
+            broker_watch,
+            in_use,
+            forwarding,
+        };
         Ok(Client { inner: Arc::new(inner) })
     }
 
@@ -206,6 +218,29 @@ impl Client {
         })
     }
 
+    /// Waits until this client first cannot reach a leader at its advertised address, and sends or reads
+    /// through another broker instead. Returns a sentence for people, which is also logged. `None` if the
+    /// client is dropped before.
+    pub fn forwarding_notice(&self) -> impl Future<Output = Option<String>> + Send + use<> {
+        let mut notice = self.inner.forwarding.subscribe();
+        async move { notice.wait_for(Option::is_some).await.ok()?.clone() }
+    }
+
+    /// Notes that the broker at `via` forwards the records of the leader at `leader`.
+    pub(crate) fn note_forwarding(&self, leader: &str, via: &str) {
+        self.inner.forwarding.send_if_modified(|notice| {
+            if notice.is_some() {
+                return false;
+            }
+            let text = format!(
+                "a broker cannot be reached at its advertised address {leader}, so {via} forwards its records, which is slower"
+            );
+            tracing::warn!("{text}");
+            *notice = Some(text);
+            true
+        });
+    }
+
     /// The client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.config
@@ -225,6 +260,7 @@ impl Client {
     }
 
     /// The endpoints for a control call, in the order to try: known brokers, then the bootstrap list.
+    /// Advertised addresses that seem closed come last.
     pub(crate) fn endpoints(&self) -> Vec<Arc<str>> {
         let mut endpoints = self.inner.metadata.endpoints();
         for endpoint in &self.inner.bootstrap {
@@ -232,10 +268,13 @@ impl Client {
                 endpoints.push(Arc::clone(endpoint));
             }
         }
+        let (mut endpoints, closed): (Vec<_>, Vec<_>) =
+            endpoints.into_iter().partition(|endpoint| self.closed_at(endpoint).is_none());
         if !endpoints.is_empty() {
             let first = self.inner.first_endpoint.load(Ordering::Relaxed) % endpoints.len();
             endpoints.rotate_left(first);
         }
+        endpoints.extend(closed);
         endpoints
     }
 

@@ -40,6 +40,8 @@ pub(crate) struct ProduceLink {
     pub(crate) accepts_commits: bool,
     /// Whether writes of the next transaction may follow a commit before it is answered.
     pub(crate) accepts_next_transaction: bool,
+    /// Whether the broker is the leader, or forwards the requests.
+    routing: proto::Routing,
 }
 
 /// A `ProduceStream` to the leader of one partition, for benchmarks and for programs that encode batches
@@ -94,7 +96,16 @@ impl Client {
     ) -> Result<RawProduceStream, ClientError> {
         let leader = self.leader(topic, partition).await?;
         let timeout = self.config().request_timeout;
-        let link = match tokio::time::timeout(timeout, ProduceLink::open(self, &leader.endpoint)).await {
+        let open = async {
+            match ProduceLink::open(self, &leader.endpoint).await {
+                // The second attempt goes to another broker.
+                Err(_) if self.closed_at(&leader.endpoint).is_some() => {
+                    ProduceLink::open(self, &leader.endpoint).await
+                }
+                opened => opened,
+            }
+        };
+        let link = match tokio::time::timeout(timeout, open).await {
             Ok(link) => link?,
             Err(_) => return Err(Status::deadline_exceeded("the produce stream did not open").into()),
         };
@@ -118,7 +129,8 @@ impl RawProduceStream {
         let gone = "the stream is closed; its last answer says why";
         let slot = self.link.requests.reserve().await.map_err(|_| ClientError::Protocol(gone))?;
         let correlation = self.next;
-        let mut message = request(correlation, &self.topic, self.partition, batch, self.acks, self.timeout);
+        let mut message =
+            self.link.request(correlation, &self.topic, self.partition, batch, self.acks, self.timeout);
         if self.traced {
             message.trace_context = current();
         }
@@ -176,9 +188,10 @@ impl RawProduceStream {
 }
 
 impl ProduceLink {
-    /// Opens a stream and waits for the broker's limits.
-    pub(crate) async fn open(client: &Client, endpoint: &Arc<str>) -> Result<ProduceLink, ClientError> {
-        let channel = client.channels().get(Purpose::Produce, endpoint)?;
+    /// Opens a stream for the partitions of the leader at this address, and waits for the broker's limits.
+    pub(crate) async fn open(client: &Client, leader: &Arc<str>) -> Result<ProduceLink, ClientError> {
+        let (endpoint, routing) = client.route(leader);
+        let channel = client.channels().get(Purpose::Produce, &endpoint)?;
         let mut service = ProducerServiceClient::new(channel)
             .max_decoding_message_size(MAX_ANSWER_MESSAGE)
             .max_encoding_message_size(MAX_REQUEST_MESSAGE);
@@ -196,31 +209,34 @@ impl ProduceLink {
             max_in_flight_bytes: bytes(limits.max_in_flight_bytes),
             max_request_bytes: bytes(limits.max_request_bytes),
             accepts_commits: limits.accepts_commits,
-            accepts_next_transaction: limits.accepts_next_transaction,
+            accepts_next_transaction: limits.accepts_next_transaction
+                && routing == proto::Routing::LeaderOnly,
+            routing,
         })
     }
-}
 
-/// A request with one batch, which only the partition's leader accepts.
-pub(crate) fn request(
-    correlation_id: u64,
-    topic: &str,
-    partition: PartitionId,
-    batch: Bytes,
-    acks: Acks,
-    timeout: Duration,
-) -> proto::ProduceStreamRequest {
-    let produce = proto::ProduceRequest {
-        topic: topic.to_owned(),
-        partition: Some(partition.get()),
-        payload: Some(Payload::RecordBatch(batch)),
-        acks: proto::Acks::from(acks).into(),
-        timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-        compression: proto::Compression::Unspecified.into(),
-        routing: proto::Routing::LeaderOnly.into(),
-        ..Default::default()
-    };
-    proto::ProduceStreamRequest { correlation_id, produce: Some(produce), ..Default::default() }
+    /// A request with one batch.
+    pub(crate) fn request(
+        &self,
+        correlation_id: u64,
+        topic: &str,
+        partition: PartitionId,
+        batch: Bytes,
+        acks: Acks,
+        timeout: Duration,
+    ) -> proto::ProduceStreamRequest {
+        let produce = proto::ProduceRequest {
+            topic: topic.to_owned(),
+            partition: Some(partition.get()),
+            payload: Some(Payload::RecordBatch(batch)),
+            acks: proto::Acks::from(acks).into(),
+            timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
+            compression: proto::Compression::Unspecified.into(),
+            routing: self.routing.into(),
+            ..Default::default()
+        };
+        proto::ProduceStreamRequest { correlation_id, produce: Some(produce), ..Default::default() }
+    }
 }
 
 /// The result of a request for one partition.

@@ -169,6 +169,8 @@ codes! {
     PermissionDenied = 60, "PERMISSION_DENIED", No;
     /// The rights of the caller have changed while a stream was open. A new stream uses the new rights.
     AccessChanged = 61, "ACCESS_CHANGED", Yes;
+    /// The leader changed or stopped before it acknowledged a write. The write may or may not have happened.
+    WriteInterrupted = 62, "WRITE_INTERRUPTED", AfterRefresh;
 }
 
 impl ErrorCode {

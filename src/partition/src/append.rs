@@ -93,12 +93,7 @@ pub fn append_batch(
     if acks == Acks::All {
         check_isr(partition, role)?;
     }
-    let limits = Limits {
-        max_batch_bytes: settings.max_message_bytes,
-        max_inflated_bytes,
-        max_records: MAX_BATCH_RECORDS,
-        keys_required: settings.keys_required,
-    };
+    let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     let header = *batch.header();
     if header.attributes.is_transactional() {
@@ -163,6 +158,31 @@ pub(crate) fn check_isr(partition: &Partition, role: &Role) -> Result<(), ApiErr
         return Ok(());
     }
     Err(not_enough_replicas(ErrorCode::NotEnoughReplicas, partition, role, "; nothing was appended"))
+}
+
+/// Checks the size, keys and timestamps of a batch, as [`append_batch`] does, and appends nothing.
+pub fn check_batch(
+    bytes: Bytes,
+    settings: &TopicSettings,
+    max_inflated_bytes: usize,
+    now: Timestamp,
+    field: &str,
+) -> Result<(), ApiError> {
+    let batch = ValidBatch::check(bytes, &limits(settings, max_inflated_bytes))
+        .map_err(|error| errors::of_batch(&error, field))?;
+    if settings.timestamp_type == TimestampType::CreateTime {
+        check_timestamps(&batch, settings, max_inflated_bytes, now, field)?;
+    }
+    Ok(())
+}
+
+fn limits(settings: &TopicSettings, max_inflated_bytes: usize) -> Limits {
+    Limits {
+        max_batch_bytes: settings.max_message_bytes,
+        max_inflated_bytes,
+        max_records: MAX_BATCH_RECORDS,
+        keys_required: settings.keys_required,
+    }
 }
 
 fn check_timestamps(

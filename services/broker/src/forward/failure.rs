@@ -3,7 +3,7 @@
 use thalweg_client::controllers::was_not_sent;
 use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_partition::errors::leader_unreachable;
-use thalweg_proto::{ApiError, Detail};
+use thalweg_proto::{ApiError, Detail, v1};
 use tonic::{Code, Status};
 
 /// Why a forwarded call returned no answer.
@@ -44,9 +44,38 @@ impl Failure {
     /// The error for the client.
     pub fn into_error(self) -> ApiError {
         match self {
-            Failure::NotDone(error) | Failure::Rejected(error) | Failure::Unknown(error) => error,
+            Failure::NotDone(error) => without_routing(error),
+            Failure::Rejected(error) | Failure::Unknown(error) => error,
         }
     }
+}
+
+/// Replaces NOT_LEADER, whose status looks final, for a client that leaves the routing to the broker.
+pub fn without_routing(error: ApiError) -> ApiError {
+    match error.code {
+        ErrorCode::NotLeader if error.maybe_written() => interrupted(error),
+        ErrorCode::NotLeader => {
+            ApiError::new(ErrorCode::LeaderNotAvailable, "the partition's leader is changing; retry")
+        }
+        _ => error,
+    }
+}
+
+/// The error for a write that may have happened, with the message of its cause.
+pub fn interrupted(cause: ApiError) -> ApiError {
+    ApiError::new(ErrorCode::WriteInterrupted, cause.message)
+}
+
+/// Applies [`without_routing`] to an error that is a field of an answer.
+pub fn field_without_routing(error: &mut v1::Error) {
+    if error.code() == v1::ErrorCode::NotLeader {
+        *error = without_routing(ApiError::from_proto(error)).to_proto();
+    }
+}
+
+/// Applies [`without_routing`] to the results of a write to several partitions.
+pub fn results_without_routing(answer: &mut v1::ProduceResponse) {
+    answer.results.iter_mut().filter_map(|result| result.error.as_mut()).for_each(field_without_routing);
 }
 
 /// Whether the broker refused before it did anything, because it does not lead the partition or does not lead

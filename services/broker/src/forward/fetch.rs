@@ -7,7 +7,7 @@
 //!
 //! If a leader changes during a forwarded call that has no data yet, this broker retries with new metadata.
 
-use super::failure::{Failure, can_retry};
+use super::failure::{Failure, can_retry, field_without_routing};
 use super::leader_retry::LeaderRetry;
 use super::route::{Route, route_by_id};
 use crate::byte_budget::Charge;
@@ -18,7 +18,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use thalweg_core::BrokerId;
+use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
@@ -37,11 +37,27 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 /// the charge as long as the answer.
 pub async fn fetch(
     node: &Node,
-    request: v1::FetchRequest,
+    mut request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
     if is_local(node, &request) {
-        return read::fetch::fetch(node, request, deadline).await;
+        if request.routing() == v1::Routing::LeaderOnly {
+            return read::fetch::fetch(node, request, deadline).await;
+        }
+        // Only a call for one partition fails as a whole if the leadership moves while it waits.
+        let again = (request.partitions.len() == 1).then(|| request.clone());
+        match (read::fetch::fetch(node, request, deadline).await, again) {
+            (Err(error), Some(again)) if error.code == ErrorCode::NotLeader => request = again,
+            (answer, _) => {
+                let (mut answer, charge) = answer?;
+                answer
+                    .partitions
+                    .iter_mut()
+                    .filter_map(|data| data.error.as_mut())
+                    .for_each(field_without_routing);
+                return Ok((answer, charge));
+            }
+        }
     }
     let max_wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_MAX_WAIT_MS).into());
     let capped = |until: Instant| deadline.map_or(until, |deadline| until.min(deadline));

@@ -37,7 +37,8 @@ pub fn serve(
             Some(Ok(v1::FetchStreamRequest { command: Some(Command::Start(start)) }))
                 if is_relayed(&node, start) =>
             {
-                let relay = Relay::new(node, *start, Skips::OnceRead);
+                let skips = if start.report_failures { Skips::Never } else { Skips::OnceRead };
+                let relay = Relay::new(node, *start, skips);
                 let relayed =
                     Relayed { relay, skip_notices: SkipNotices::default(), inbound, stopping, done: false };
                 Either::Right(stream::unfold(relayed, |mut relayed| async move {

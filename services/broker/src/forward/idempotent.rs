@@ -5,8 +5,19 @@ use crate::node::Node;
 use crate::produce::records::{self, Target};
 use crate::produce::request::ProduceOptions;
 use thalweg_core::PartitionId;
+use thalweg_core::batch::BatchHeader;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+
+/// Whether the leader writes the request once, however often it arrives.
+pub fn is_idempotent(request: &v1::ProduceRequest) -> bool {
+    match &request.payload {
+        Some(Payload::RecordBatch(batch)) => {
+            BatchHeader::parse(batch).is_ok_and(|header| header.producer_id.is_some())
+        }
+        _ => request.producer.is_some(),
+    }
+}
 
 /// Encodes the records of an idempotent request, and returns their number. `None` for other requests, which
 /// stay as they are.

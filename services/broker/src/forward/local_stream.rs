@@ -1,13 +1,16 @@
 //! This broker's own ProduceStream, as used by the forwarding ProduceStream.
 
+use super::failure::{field_without_routing, results_without_routing};
 use crate::access::Access;
 use crate::node::Node;
 use crate::produce::fence::Writer;
 use crate::produce::stream as own;
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use thalweg_proto::v1;
+use thalweg_proto::v1::produce_stream_ack::Outcome;
+use thalweg_proto::v1::produce_stream_response::Event;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -36,6 +39,7 @@ impl LocalStream {
         let answers =
             own::serve(Arc::clone(node), ReceiverStream::new(queued).boxed(), Writer::Client(access))
                 .skip(1)
+                .map_ok(without_routing)
                 .boxed();
         LocalStream { requests: Some(requests), answers }
     }
@@ -46,6 +50,17 @@ impl LocalStream {
             let _ = requests.try_send(Ok(request));
         }
     }
+}
+
+/// Replaces NOT_LEADER in an answer, because the client leaves the routing to this broker.
+fn without_routing(mut message: v1::ProduceStreamResponse) -> v1::ProduceStreamResponse {
+    if let Some(Event::Ack(v1::ProduceStreamAck { outcome: Some(outcome), .. })) = &mut message.event {
+        match outcome {
+            Outcome::Error(error) => field_without_routing(error),
+            Outcome::Response(answer) => results_without_routing(answer),
+        }
+    }
+    message
 }
 
 /// Waits until the local stream can take another request.

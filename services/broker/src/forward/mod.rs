@@ -10,8 +10,8 @@
 //! the metadata is wrong.
 //!
 //! If a broker answers NOT_LEADER before it did anything, this broker waits for new metadata and sends the
-//! call again, until the call's deadline. A write that may have been appended is never sent again. The client
-//! gets an error that says so.
+//! call again, until the call's deadline. A write that may have been appended is sent again only if it is
+//! idempotent. Otherwise the client gets an error that says so.
 
 mod failure;
 pub mod fetch;
@@ -22,6 +22,7 @@ mod leader_stream;
 mod local_stream;
 mod metered;
 mod peers;
+mod pieces;
 pub mod produce;
 pub mod produce_stream;
 pub mod relay;

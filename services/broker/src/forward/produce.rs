@@ -1,9 +1,10 @@
 //! The unary Produce for partitions on any broker: forwards the records to their leaders.
 
 use super::PARTS_AT_ONCE;
-use super::failure::{Failure, can_retry};
-use super::idempotent;
+use super::failure::{Failure, can_retry, interrupted, results_without_routing, without_routing};
+use super::idempotent::{self, is_idempotent};
 use super::leader_retry::LeaderRetry;
+use super::pieces::{oversized, produce_to_one};
 use super::route::{Route, leads_all, route_by_id};
 use super::split_request::{merge, split};
 use crate::access::Access;
@@ -23,10 +24,20 @@ pub async fn produce(
     request: v1::ProduceRequest,
     deadline: Option<Instant>,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    if is_local(node, &request) {
+    if request.routing() == v1::Routing::LeaderOnly {
         return unary::produce(node, request, Writer::Client(Access::Unlimited), deadline).await;
     }
-    let Some(_charge) = node.in_flight.try_charge(weight(&request)) else {
+    // If this broker loses the leadership before the acks, it repeats an idempotent write at the next leader.
+    let is_repeatable = request.partition.is_some() && is_idempotent(&request) && !has_no_answer(&request);
+    let is_local = is_local(node, &request);
+    if is_local && !is_repeatable {
+        let answer = unary::produce(node, request, Writer::Client(Access::Unlimited), deadline).await;
+        let mut answer = answer.map_err(without_routing)?;
+        results_without_routing(&mut answer);
+        return Ok(answer);
+    }
+    // A local write charges its memory by itself.
+    let Some(_charge) = node.in_flight.try_charge(if is_local { 0 } else { weight(&request) }) else {
         return Err(ApiError::new(
             ErrorCode::Throttled,
             "the memory limit for unacknowledged records is reached; retry after a pause",
@@ -56,13 +67,16 @@ pub async fn produce(
     }
 }
 
-/// Whether this broker handles the request itself, because it leads the partitions or because the request is
-/// invalid.
+/// Whether this broker handles the request itself, because it leads the partitions and the records fit one
+/// batch, or because the request is invalid.
 pub fn is_local(node: &Node, request: &v1::ProduceRequest) -> bool {
     use v1::produce_request::Payload;
     let any = v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
     if !any || ProduceOptions::of(request).is_err() {
         return true;
+    }
+    if oversized(node, request).is_some() {
+        return false;
     }
     match (&request.payload, request.partition) {
         (None, _) | (Some(Payload::RecordBatch(_)), None) => true,
@@ -78,9 +92,9 @@ pub fn is_local(node: &Node, request: &v1::ProduceRequest) -> bool {
     }
 }
 
-/// Sends a request that names its partition to the leader. Retries until `until` while no leader has done
-/// anything.
-pub async fn produce_to_one(
+/// Sends a request that names its partition to the leader, as one batch. Retries until `until` while no leader
+/// has done anything. An idempotent request is also retried if its leader changes or stops.
+pub async fn send(
     node: &Node,
     mut request: v1::ProduceRequest,
     until: Instant,
@@ -89,6 +103,9 @@ pub async fn produce_to_one(
     request.routing = v1::Routing::LeaderOnly as i32;
     let encoded = idempotent::encode(node, &mut request)?;
     let names_id = !request.topic_id.is_empty();
+    let is_repeatable = is_idempotent(&request);
+    // The error of an earlier attempt that may have written the batch.
+    let mut earlier = None;
     let mut retry = LeaderRetry::new(&node.engine, until);
     loop {
         retry.begin_attempt();
@@ -118,19 +135,30 @@ pub async fn produce_to_one(
             Route::NoLeader(error) => Err(Failure::NotDone(error)),
             Route::Invalid(error) => Err(Failure::Rejected(error)),
         };
-        match outcome {
+        let (error, may_retry) = match outcome {
             Ok(mut answer) => {
                 if let Some(count) = encoded {
                     idempotent::add_positions(&mut answer, count);
                 }
                 return Ok(answer);
             }
-            Err(Failure::NotDone(error)) => {
-                if !retry.wait(&node.engine).await {
-                    return Err(error);
-                }
+            Err(Failure::NotDone(error)) => (without_routing(error), true),
+            Err(Failure::Unknown(error)) if Instant::now() < until => (interrupted(error), is_repeatable),
+            Err(Failure::Unknown(error) | Failure::Rejected(error)) => {
+                let is_interrupted = error.code == ErrorCode::NotLeader;
+                (without_routing(error), is_interrupted && is_repeatable)
             }
-            Err(failure) => return Err(failure.into_error()),
+        };
+        if !may_retry || !retry.wait(&node.engine).await {
+            // Only this error tells what has become of an earlier attempt.
+            let mut error = earlier.filter(|_| error.code != ErrorCode::DuplicateSequence).unwrap_or(error);
+            if encoded.is_some() && error.field.as_deref() == Some("record_batch") {
+                error = error.with_field("records");
+            }
+            return Err(error);
+        }
+        if error.maybe_written() {
+            earlier = Some(error);
         }
     }
 }

@@ -10,7 +10,8 @@
 //! first request applies to the whole stream.
 
 use super::local_stream::{Inbound, LocalStream, Outbound, next_answer, wait_for_room};
-use super::produce::{is_local, produce_to_one};
+use super::pieces::produce_to_one;
+use super::produce::is_local;
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;

@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{BrokerId, MetadataVersion, Offset, PartitionId, TopicId};
+use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Offset, PartitionId, TopicId};
 use thalweg_partition::errors::another_topic;
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::partition_data::Data;
@@ -409,6 +409,10 @@ impl Relay {
     /// Takes a partition from its leader, so that the relay looks for a new one. Messages of the old leader
     /// that the client has not taken are dropped.
     fn release(&mut self, key: Key) {
+        if self.start.report_failures {
+            let message = "the partition's leader has changed, or cannot be reached";
+            return self.reject(key, &ApiError::new(ErrorCode::LeaderNotAvailable, message));
+        }
         let number = self.new_number();
         if let Some(assigned) = self.assigned.get_mut(&key) {
             self.by_number.remove(&assigned.number);
@@ -480,11 +484,11 @@ impl Relay {
             let leader = match route(&self.node, &key.0, key.1) {
                 Route::Local => self.node.config.node_id,
                 Route::Remote(leader) => leader,
-                Route::NoLeader(_) => {
+                Route::NoLeader(_) if !self.start.report_failures => {
                     self.without_leader.push(key);
                     continue;
                 }
-                Route::Invalid(error) => {
+                Route::NoLeader(error) | Route::Invalid(error) => {
                     self.reject(key, &error);
                     continue;
                 }

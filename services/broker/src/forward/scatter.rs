@@ -216,9 +216,9 @@ fn record_answer<W: PartitionRequest>(
             for (at, result) in asked.iter().zip(answers) {
                 let error = W::error(&result).map(ApiError::from_proto);
                 match error.map(Failure::of_error) {
-                    Some(Failure::NotDone(error)) => {
+                    Some(failure @ Failure::NotDone(_)) => {
                         retriable.push(*at);
-                        results[*at] = Some(Err(error));
+                        results[*at] = Some(Err(failure.into_error()));
                     }
                     _ => results[*at] = Some(Ok(result)),
                 }

@@ -63,6 +63,7 @@ pub async fn tail(
             .push(v1::FetchStreamPartition { topic_id, ..partition_at(&request.topic, *partition, start) });
     }
     let start = v1::FetchStreamStart {
+        report_failures: false,
         format: v1::RecordFormat::Records as i32,
         isolation_level: request.isolation_level,
         max_chunk_bytes: Some(CHUNK_BYTES),

@@ -13,7 +13,7 @@ mod check;
 mod cursor;
 pub mod list;
 pub mod member;
-mod options;
+pub mod options;
 pub mod poll;
 pub mod reset;
 mod start_offsets;

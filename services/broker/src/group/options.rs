@@ -1,6 +1,7 @@
 //! The options of a member, for Subscribe and Join.
 
 use super::check;
+use crate::node::Node;
 use crate::read::{Format, read_bound};
 use std::time::Duration;
 use thalweg_core::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
@@ -50,6 +51,12 @@ impl Reset {
             Reset::None => None,
         }
     }
+}
+
+/// The topics that a subscription names and that do not exist.
+pub fn missing_topics(node: &Node, subscription: &v1::GroupSubscription) -> Vec<String> {
+    let image = node.engine.metadata.image();
+    subscription.topics.iter().filter(|name| image.topic(name).is_none()).cloned().collect()
 }
 
 /// The checked options of a member.

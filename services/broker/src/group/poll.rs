@@ -225,6 +225,7 @@ impl<'a> Polling<'a> {
             group: self.group.clone(),
             member: self.member.clone(),
             epoch: self.cursor.epoch,
+            life: self.cursor.number.map(|number| number.life),
             reset: self.cursor.reset,
             isolation: self.cursor.isolation,
         }

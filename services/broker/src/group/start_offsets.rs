@@ -28,6 +28,8 @@ pub struct StartQuery {
     pub member: MemberId,
     /// The member's epoch.
     pub epoch: MemberEpoch,
+    /// The `commit_life` of the member's commits.
+    pub life: Option<u64>,
     /// Where to start without a committed offset.
     pub reset: Reset,
     /// The number of a [`v1::IsolationLevel`].
@@ -85,7 +87,58 @@ pub async fn find(
             Start { at: named.0, topic: named.1.clone(), committed, epoch, next }
         }));
     }
+    if query.reset == Reset::Latest {
+        for part in starts.chunks_mut(check::MAX_PARTITIONS) {
+            commit_new(node, caller, query, part).await?;
+        }
+    }
     Ok(starts)
+}
+
+/// Commits the start of the partitions without a committed offset. Otherwise a member that reconnects would
+/// look up the end again, and skip what was written in between.
+async fn commit_new(
+    node: &Node,
+    caller: &Caller,
+    query: &StartQuery,
+    starts: &mut [Start],
+) -> Result<(), ApiError> {
+    let mut new = Vec::new();
+    for start in starts {
+        if let (None, Ok(Some(offset))) = (start.committed, &start.next) {
+            new.push((*offset, start));
+        }
+    }
+    if new.is_empty() {
+        return Ok(());
+    }
+    let to_commit = |(offset, start): &(i64, &mut Start)| v1::OffsetToCommit {
+        topic: start.topic.to_string(),
+        partition: start.at.partition.get(),
+        offset: *offset,
+        topic_id: start.at.topic.0.to_vec().into(),
+        ..Default::default()
+    };
+    let request = v1::CommitOffsetsRequest {
+        group_id: query.group.to_string(),
+        member_id: query.member.to_string(),
+        member_epoch: query.epoch.0,
+        offsets: new.iter().map(to_commit).collect(),
+        // If it arrives after another commit of the member, it changes nothing.
+        commit_life: query.life,
+        commit_number: Some(0),
+        ..Default::default()
+    };
+    let answer = call::commit(node, caller, &query.group, request).await?;
+    for ((offset, start), result) in new.into_iter().zip(answer.results) {
+        match result.error {
+            None => start.committed = Some(offset),
+            // The shard has no room for more offsets. The member can read nevertheless.
+            Some(error) if error.code() == v1::ErrorCode::Throttled => {}
+            Some(error) => start.next = Err(ApiError::from_proto(&error)),
+        }
+    }
+    Ok(())
 }
 
 async fn committed<'a>(

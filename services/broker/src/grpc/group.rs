@@ -48,7 +48,10 @@ impl Group {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
         let caller = caller(&request);
-        Ok(Response::new(poll::join(&self.0, &caller, request.into_inner()).await?))
+        let warnings = super::ignored::join(&self.0, request.get_ref());
+        let mut answer = Response::new(poll::join(&self.0, &caller, request.into_inner()).await?);
+        super::ignored::warn(&mut answer, warnings);
+        Ok(answer)
     }
 
     pub async fn poll(

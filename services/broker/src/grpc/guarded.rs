@@ -5,6 +5,7 @@ use super::admin::Admin;
 use super::cluster::Cluster;
 use super::consumer::Consumer;
 use super::group::Group;
+use super::ignored;
 use super::producer::Producer;
 use super::transaction::Transaction;
 use crate::access::{Access, AccessControl, CheckedRequest, FilteredAnswer, filter_metadata};
@@ -47,11 +48,11 @@ impl<T> Guarded<T> {
 }
 
 /// Implements a service for a [`Guarded`] handler. Each method in the `checked` list checks the request, calls
-/// the handler, and filters the answer. The items after the list become a part of the implementation as they
-/// are.
+/// the handler, and filters the answer. A function after a method finds the [`ignored`] fields of its request. The
+/// items after the list become a part of the implementation as they are.
 macro_rules! guarded_service {
     (impl $Service:ident for $Guarded:ty {
-        checked { $($method:ident($Request:ty) -> $Answer:ty;)+ }
+        checked { $($method:ident($Request:ty) -> $Answer:ty $(, $ignored:path)?;)+ }
         $($other:tt)*
     }) => {
         #[tonic::async_trait]
@@ -62,12 +63,14 @@ macro_rules! guarded_service {
                 asked.check(&access)?;
                 let change =
                     if asked.is_change() { access.begin_change(stringify!($method), asked) } else { None };
+                let warnings = [$($ignored(asked))?].into_iter().next();
                 let outcome = self.inner.$method(request).await;
                 if let Some(change) = change {
                     change.end(outcome.as_ref().map(|_| ()));
                 }
                 let mut answer = outcome?;
                 answer.get_mut().filter(&access)?;
+                ignored::warn(&mut answer, warnings.unwrap_or_default());
                 Ok(answer)
             })+
 
@@ -126,7 +129,7 @@ guarded_service!(impl AdminService for Guarded<Admin> {
 
 guarded_service!(impl TransactionService for Guarded<Transaction> {
     checked {
-        add_offsets(v1::AddOffsetsRequest) -> v1::AddOffsetsResponse;
+        add_offsets(v1::AddOffsetsRequest) -> v1::AddOffsetsResponse, ignored::add_offsets;
         end_transaction(v1::EndTransactionRequest) -> v1::EndTransactionResponse;
         list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
         describe_transactions(v1::DescribeTransactionsRequest) -> v1::DescribeTransactionsResponse;
@@ -194,8 +197,8 @@ fn visible_changes(
 
 guarded_service!(impl ProducerService for Guarded<Producer> {
     checked {
-        produce(v1::ProduceRequest) -> v1::ProduceResponse;
-        init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
+        produce(v1::ProduceRequest) -> v1::ProduceResponse, ignored::produce;
+        init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse, ignored::init_producer;
     }
 
     type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
@@ -213,7 +216,7 @@ guarded_service!(impl ProducerService for Guarded<Producer> {
 guarded_service!(impl ConsumerService for Guarded<Consumer> {
     checked {
         fetch(v1::FetchRequest) -> v1::FetchResponse;
-        list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
+        list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse, ignored::list_offsets;
     }
 
     type FetchStreamStream = MessageStream<v1::FetchStreamResponse>;
@@ -233,7 +236,10 @@ guarded_service!(impl ConsumerService for Guarded<Consumer> {
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         request.get_ref().check(&self.access(request.extensions())?)?;
-        self.inner.tail(request).await
+        let warnings = ignored::tail(request.get_ref());
+        let mut answer = self.inner.tail(request).await?;
+        ignored::warn(&mut answer, warnings);
+        Ok(answer)
     }
 });
 
@@ -242,14 +248,14 @@ guarded_service!(impl GroupService for Guarded<Group> {
         join(v1::JoinRequest) -> v1::JoinResponse;
         poll(v1::PollRequest) -> v1::PollResponse;
         heartbeat(v1::HeartbeatRequest) -> v1::HeartbeatResponse;
-        leave(v1::LeaveRequest) -> v1::LeaveResponse;
-        commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse;
-        fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+        leave(v1::LeaveRequest) -> v1::LeaveResponse, ignored::leave;
+        commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse, ignored::commit_offsets;
+        fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse, ignored::fetch_offsets;
         list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
         describe_groups(v1::DescribeGroupsRequest) -> v1::DescribeGroupsResponse;
         delete_groups(v1::DeleteGroupsRequest) -> v1::DeleteGroupsResponse;
         delete_offsets(v1::DeleteOffsetsRequest) -> v1::DeleteOffsetsResponse;
-        reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse;
+        reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse, ignored::reset_offsets;
     }
 
     type SubscribeStream = MessageStream<v1::SubscribeResponse>;

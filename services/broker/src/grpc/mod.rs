@@ -10,6 +10,7 @@ mod group;
 mod group_log;
 mod guarded;
 mod half_received;
+mod ignored;
 mod login;
 mod messages;
 mod method_override;

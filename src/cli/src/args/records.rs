@@ -47,7 +47,8 @@ pub struct CopyArgs {
   thalweg produce events --transactional-id import-7 access.log      all lines count, or none
   tail -f access.log | thalweg produce events --transactional-id web-1 --transaction-ms 1000
 
-Only the final \\n of a line is removed; all other bytes are kept. If the first line of a file is a record as
+Only the final \\n of a line is removed; all other bytes are kept. A key does not get the byte-order mark or
+the \\r at the end of a line that a file from Windows has. If the first line of a file is a record as
 `consume -o json` prints it, all lines are read as such records. Use --input to set the format yourself.")]
 pub struct ProduceArgs {
     /// Name of the topic

@@ -2,8 +2,9 @@
 //! control calls.
 
 use super::Token;
+use super::reach::Reach;
 use crate::{ClientConfig, ConfigError};
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::{BoxFuture, Either, FutureExt};
 use hyper_util::rt::TokioIo;
 use std::collections::HashMap;
 use std::future::Future;
@@ -86,6 +87,7 @@ pub(crate) enum Purpose {
 pub(crate) struct BrokerChannel {
     channel: Channel,
     token: Option<Token>,
+    reach: Arc<Reach>,
 }
 
 /// The connections of one client. A connection opens at its first use, and opens again after a failure.
@@ -94,11 +96,12 @@ pub(crate) struct Channels {
     connector: Arc<dyn Connector>,
     /// At most three connections for each broker of the cluster.
     open: Mutex<HashMap<(Purpose, Arc<str>), Channel>>,
+    reach: Mutex<HashMap<Arc<str>, Arc<Reach>>>,
 }
 
 impl Channels {
     pub(crate) fn new(config: ClientConfig, connector: Arc<dyn Connector>) -> Channels {
-        Channels { config, connector, open: Mutex::default() }
+        Channels { config, connector, open: Mutex::default(), reach: Mutex::default() }
     }
 
     /// The same settings without any open connection.
@@ -109,7 +112,13 @@ impl Channels {
     /// The connection to `endpoint` for `purpose`.
     pub(crate) fn get(&self, purpose: Purpose, endpoint: &Arc<str>) -> Result<BrokerChannel, ConfigError> {
         let channel = self.channel(purpose, endpoint)?;
-        Ok(BrokerChannel { channel, token: self.config.token.clone() })
+        Ok(BrokerChannel { channel, token: self.config.token.clone(), reach: self.reach(endpoint) })
+    }
+
+    /// What the calls to `endpoint` have shown, for all purposes.
+    pub(crate) fn reach(&self, endpoint: &Arc<str>) -> Arc<Reach> {
+        let mut all = self.reach.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(all.entry(Arc::clone(endpoint)).or_default())
     }
 
     fn channel(&self, purpose: Purpose, endpoint: &Arc<str>) -> Result<Channel, ConfigError> {
@@ -193,7 +202,21 @@ impl tower::Service<Request<Body>> for BrokerChannel {
         tower::Service::<Request<Body>>::poll_ready(&mut self.channel, context)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let call = self.call_with_token(request);
+        if self.reach.has_answered() {
+            return call;
+        }
+        let reach = Arc::clone(&self.reach);
+        Either::Right(Box::pin(call.inspect(move |answer| reach.note(answer.is_ok()))))
+    }
+}
+
+impl BrokerChannel {
+    fn call_with_token(
+        &mut self,
+        mut request: Request<Body>,
+    ) -> <Self as tower::Service<Request<Body>>>::Future {
         let Some(token) = &self.token else {
             return Either::Left(tower::Service::<Request<Body>>::call(&mut self.channel, request));
         };

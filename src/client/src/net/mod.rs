@@ -2,6 +2,7 @@
 
 mod call;
 mod channels;
+mod reach;
 mod token;
 
 pub use channels::{BoxedIo, Connector, Io, TcpConnector};

@@ -16,7 +16,7 @@ use crate::metadata::Leader;
 use crate::proto::produce_stream_ack::Outcome;
 use crate::proto::produce_stream_response::Event;
 use crate::proto::{ProduceStreamAck, ProduceStreamResponse, TraceContext};
-use crate::raw::{ProduceLink, REQUEST_OVERHEAD, append_time, only_result, request};
+use crate::raw::{ProduceLink, REQUEST_OVERHEAD, append_time, only_result};
 use crate::trace::wire_size;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -288,8 +288,14 @@ impl Sender {
             // client would not learn of the refusal.
             let topic_id = if answered { self.shared.client.cache().topic_id(topic) } else { None };
             let correlation = self.next_correlation;
-            let mut message =
-                request(correlation, topic.as_str(), partition, bytes, config.acks, config.request_timeout);
+            let mut message = link.request(
+                correlation,
+                topic.as_str(),
+                partition,
+                bytes,
+                config.acks,
+                config.request_timeout,
+            );
             if let (Some(produce), Some(id)) = (&mut message.produce, topic_id) {
                 produce.topic_id = Bytes::copy_from_slice(&id.0);
             }

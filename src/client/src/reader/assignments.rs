@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
-use thalweg_proto::ApiError;
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
+use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
 pub(super) type Key = (TopicName, PartitionId);
@@ -70,6 +70,8 @@ struct Assignment {
     failing_since: Option<Instant>,
     /// The last failure. Removed when data arrives.
     failure: Option<Arc<str>>,
+    /// Until this time the last failure counts although the stream is open.
+    doubt_until: Option<Instant>,
 }
 
 /// The partitions of one reader.
@@ -118,7 +120,16 @@ impl Assignments {
         epoch: LeaderEpoch,
     ) {
         let stage = Stage::Searching(SearchMode::Cached);
-        let assignment = Assignment { topic, next, epoch, tag: 0, stage, failing_since: None, failure: None };
+        let assignment = Assignment {
+            topic,
+            next,
+            epoch,
+            tag: 0,
+            stage,
+            failing_since: None,
+            failure: None,
+            doubt_until: None,
+        };
         self.partitions.insert(key, assignment);
     }
 
@@ -193,12 +204,23 @@ impl Assignments {
         }
     }
 
+    /// Notes a refusal by a broker that forwards. Its stream is open also while it tries the leader again, so
+    /// the partition counts as failing until data arrives or that attempt must have ended.
+    pub(super) fn doubt(&mut self, key: &Key) {
+        const ATTEMPT: Duration = Duration::from_secs(4);
+        if let Some(assignment) = self.partitions.get_mut(key) {
+            assignment.doubt_until = Some(Instant::now() + ATTEMPT);
+        }
+    }
+
     /// The first partition by name that should be read but is not, and the reason. `open` tells whether the
     /// stream to an endpoint is open. A partition with an open stream counts as read, even without data.
     pub(super) fn failure(&self, open: impl Fn(&Arc<str>) -> bool) -> Option<(&Key, &str)> {
         let down = self.partitions.iter().filter(|(_, assignment)| match &assignment.stage {
             Stage::Searching(_) => true,
-            Stage::Reading(endpoint) => !open(endpoint),
+            Stage::Reading(endpoint) => {
+                !open(endpoint) || assignment.doubt_until.is_some_and(|until| Instant::now() < until)
+            }
             Stage::Parked => false,
         });
         let failed = down.filter_map(|(key, assignment)| Some((key, assignment.failure.as_deref()?)));
@@ -283,6 +305,20 @@ impl Assignments {
         }
         if let Some(error) = &data.error {
             return Accepted::Refused(key, ApiError::from_proto(error));
+        }
+        // An older broker that forwards skips deleted records by itself. The leader would refuse the offset.
+        if let Some(skipped) = &data.skipped {
+            let log_start = Offset(skipped.next_offset);
+            let high_watermark = log_start.max(Offset(data.high_watermark));
+            let range = Detail::OffsetRange {
+                requested: assignment.next,
+                log_start,
+                high_watermark,
+                parted_at: None,
+            };
+            let error =
+                ApiError::new(ErrorCode::OffsetOutOfRange, "records were deleted before they were read");
+            return Accepted::Refused(key, error.with_detail(range));
         }
         let bytes = match &data.data {
             Some(Data::RecordBatches(bytes)) => bytes.clone(),

@@ -40,6 +40,8 @@ pub(super) struct Link {
     credit: u64,
     /// Received bytes whose credit has not been returned yet.
     spent: u64,
+    /// Whether another broker than the leader serves the stream.
+    pub(super) is_forwarded: bool,
 }
 
 enum State {
@@ -48,9 +50,11 @@ enum State {
 }
 
 impl Link {
-    pub(super) fn open(client: &Client, endpoint: &Arc<str>, config: &ReaderConfig) -> Link {
+    pub(super) fn open(client: &Client, leader: &Arc<str>, config: &ReaderConfig) -> Link {
+        let (endpoint, routing) = client.route(leader);
+        let is_forwarded = routing == proto::Routing::AnyBroker;
         let (commands, queue) = mpsc::channel(COMMAND_QUEUE);
-        let channel = client.channels().get(Purpose::Fetch, endpoint);
+        let channel = client.channels().get(Purpose::Fetch, &endpoint);
         let limit = client.config().request_timeout;
         let opening = async move {
             let mut service =
@@ -65,7 +69,8 @@ impl Link {
             format: proto::RecordFormat::Batches.into(),
             isolation_level: proto::IsolationLevel::from(config.isolation).into(),
             max_chunk_bytes: Some(config.max_chunk_bytes),
-            routing: proto::Routing::LeaderOnly.into(),
+            routing: routing.into(),
+            report_failures: is_forwarded,
         };
         let credit = config.credit_bytes;
         let mut link = Link {
@@ -74,6 +79,7 @@ impl Link {
             state: State::Opening(Box::pin(opening)),
             credit,
             spent: 0,
+            is_forwarded,
         };
         link.command(Command::Start(start));
         link.command(Command::Credit(proto::FetchStreamCredit { bytes: credit, records: None }));

@@ -365,6 +365,7 @@ impl PartitionReader {
                 }
                 let Some(link) = self.links.get_mut(endpoint) else { break };
                 let Poll::Ready(event) = link.poll(cx) else { break };
+                let is_forwarded = link.is_forwarded;
                 match event {
                     Ok(data) => {
                         let taken = self.assignments.accept(&data, self.config.check_crcs);
@@ -375,7 +376,16 @@ impl PartitionReader {
                             }
                             Accepted::Moved(moved) => return Some(ReaderEvent::Move(moved)),
                             Accepted::Nothing => {}
-                            Accepted::Refused(key, error) => self.refused(&key, error),
+                            Accepted::Refused(key, error) => {
+                                if is_forwarded && error.code == ErrorCode::LeaderNotAvailable {
+                                    self.assignments.doubt(&key);
+                                }
+                                if data.skipped.is_some() {
+                                    // The broker has not stopped sending the partition.
+                                    self.release(key.clone());
+                                }
+                                self.refused(&key, error);
+                            }
                             // The broker verifies the first batch of each assignment. So a new assignment
                             // lets the broker notice the damage and copy the records from another replica.
                             Accepted::Broken(key, error @ ReadError::Corrupt { .. })

@@ -204,6 +204,10 @@ impl StreamMember {
             member_epoch,
             partitions,
             skipped,
+            missing_topics: crate::group::options::missing_topics(
+                &self.node,
+                &self.options.subscription_message,
+            ),
         }));
     }
 

@@ -157,6 +157,7 @@ fn check(node: &Node, start: v1::SubscribeStart) -> Result<(CheckedStart, v1::Fe
         return Err(ApiError::invalid("start.revoke_timeout_ms", message));
     }
     let fetch = v1::FetchStreamStart {
+        report_failures: false,
         format: options.format,
         isolation_level: options.isolation,
         max_chunk_bytes: Some(chunk),

@@ -119,6 +119,10 @@ impl<'a> Input<'a> {
             InputFormat::Json if line.trim_ascii().is_empty() => return Ok(None),
             InputFormat::Json => Some(self.parser.exported(&line)?),
         };
+        // The whole line is a key, and a line of Windows ends with `\r\n`.
+        if self.args.null_value && line.ends_with(b"\r") {
+            line.pop();
+        }
         if line.len() > self.parser.max_line_bytes() {
             return Err(self.parser.too_long());
         }
@@ -171,6 +175,8 @@ struct LineParser {
     /// `None` until the first line decides.
     format: Option<InputFormat>,
     max_request_size: usize,
+    /// Whether a plain line begins with a key.
+    has_keys: bool,
     /// The current line.
     place: LineLocation,
 }
@@ -179,8 +185,9 @@ impl LineParser {
     fn new(args: &ProduceArgs, file: String) -> LineParser {
         // A key separator implies plain lines.
         let lines = args.key_separator.is_some().then_some(InputFormat::Lines);
+        let has_keys = args.key_separator.is_some() || args.null_value;
         let place = LineLocation { file: file.into(), line: 0 };
-        LineParser { format: args.input.or(lines), max_request_size: args.max_request_size, place }
+        LineParser { format: args.input.or(lines), max_request_size: args.max_request_size, has_keys, place }
     }
 
     /// Returns the format of the next line.
@@ -190,10 +197,12 @@ impl LineParser {
         *self.format.get_or_insert_with(found)
     }
 
-    /// Removes a byte-order mark from the beginning of an exported file, which some editors and shells add.
+    /// Removes a byte-order mark from the beginning of a file with exported records or with keys. Some editors
+    /// and shells add it.
     fn without_mark<'a>(&self, line: &'a [u8]) -> &'a [u8] {
         let rest = line.strip_prefix(b"\xef\xbb\xbf").filter(|_| self.place.line == 0);
-        rest.filter(|rest| self.format == Some(InputFormat::Json) || is_export(rest)).unwrap_or(line)
+        rest.filter(|rest| self.has_keys || self.format == Some(InputFormat::Json) || is_export(rest))
+            .unwrap_or(line)
     }
 
     fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {

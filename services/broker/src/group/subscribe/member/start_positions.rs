@@ -20,6 +20,7 @@ impl StreamMember {
             group: self.options.group.clone(),
             member: self.options.member.clone(),
             epoch: self.member.epoch(),
+            life: Some(self.options.life),
             reset: self.options.reset,
             isolation: self.options.isolation,
             leader_timeout: start_offsets::LEADER_TIMEOUT,

@@ -1,0 +1,121 @@
+//! Warnings about fields that have no effect without another field. Released versions accept such requests, so
+//! they are not refused. The answer has one header `thalweg-warning` for each sentence.
+
+use crate::node::Node;
+use thalweg_proto::error::WARNING_HEADER;
+use thalweg_proto::v1;
+use tonic::Response;
+
+/// The most missing topics that are named.
+const MAX_NAMED: usize = 10;
+
+/// Sentences about a request.
+pub type Warnings = Vec<String>;
+
+/// Adds the warnings to an answer.
+pub fn warn<T>(answer: &mut Response<T>, warnings: Warnings) {
+    // The sentences have only ASCII, as topic names do.
+    for warning in warnings.into_iter().filter_map(|warning| warning.parse().ok()) {
+        answer.metadata_mut().append(WARNING_HEADER, warning);
+    }
+}
+
+/// A sentence for each rule that applies. A rule is whether it applies, the field, and when it has no effect.
+fn ignored<const N: usize>(rules: [(bool, &str, &str); N]) -> Warnings {
+    let broken = rules.into_iter().filter(|(applies, ..)| *applies);
+    broken.map(|(_, field, when)| format!("{field} has no effect {when}")).collect()
+}
+
+pub fn produce(request: &v1::ProduceRequest) -> Warnings {
+    let is_batch = matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_)));
+    ignored([(is_batch && request.compression != 0, "compression", "with record_batch")])
+}
+
+pub fn init_producer(request: &v1::InitProducerRequest) -> Warnings {
+    let has_epoch = request.producer_epoch.is_some_and(|epoch| epoch > 0);
+    ignored([(has_epoch && request.producer_id.is_none(), "producer_epoch", "without producer_id")])
+}
+
+pub fn list_offsets(request: &v1::ListOffsetsRequest) -> Warnings {
+    ignored([(
+        request.partitions.iter().any(has_unused_time),
+        "timestamp_ms",
+        "without OFFSET_SPEC_TIMESTAMP",
+    )])
+}
+
+fn has_unused_time(position: &v1::ListOffsetsPartition) -> bool {
+    position.timestamp_ms > 0 && position.spec() != v1::OffsetSpec::Timestamp
+}
+
+pub fn tail(request: &v1::TailRequest) -> Warnings {
+    let is_not = |start| request.start() != start;
+    ignored([
+        (request.offset != 0 && is_not(v1::TailStart::Offset), "offset", "without TAIL_START_OFFSET"),
+        (
+            request.timestamp_ms != 0 && is_not(v1::TailStart::Timestamp),
+            "timestamp_ms",
+            "without TAIL_START_TIMESTAMP",
+        ),
+    ])
+}
+
+pub fn leave(request: &v1::LeaveRequest) -> Warnings {
+    ignored([(request.for_now && request.instance_id.is_empty(), "for_now", "without instance_id")])
+}
+
+pub fn commit_offsets(request: &v1::CommitOffsetsRequest) -> Warnings {
+    let (is_outside, number, life) =
+        (request.member_id.is_empty(), request.commit_number, request.commit_life);
+    ignored([
+        (is_outside && request.member_epoch > 0, "member_epoch", "without member_id"),
+        (is_outside && !request.instance_id.is_empty(), "instance_id", "without member_id"),
+        (number.is_some() && life.is_none(), "commit_number", "without commit_life"),
+        (life.is_some() && number.is_none(), "commit_life", "without commit_number"),
+    ])
+}
+
+pub fn add_offsets(request: &v1::AddOffsetsRequest) -> Warnings {
+    request.commit.as_ref().map(commit_offsets).unwrap_or_default()
+}
+
+pub fn fetch_offsets(request: &v1::FetchOffsetsRequest) -> Warnings {
+    ignored([(request.member_id.is_empty() && request.member_epoch > 0, "member_epoch", "without member_id")])
+}
+
+pub fn reset_offsets(request: &v1::ResetOffsetsRequest) -> Warnings {
+    let Some(v1::reset_offsets_request::To::Position(position)) = &request.to else { return Vec::new() };
+    ignored([
+        (has_unused_time(position), "position.timestamp_ms", "without OFFSET_SPEC_TIMESTAMP"),
+        (!position.topic.is_empty(), "position.topic", "here; name the topics in topics"),
+        (position.partition != 0, "position.partition", "here; name the partitions in topics"),
+    ])
+}
+
+/// Names the topics of the subscription that do not exist.
+pub fn join(node: &Node, request: &v1::JoinRequest) -> Warnings {
+    let subscription = request.options.as_ref().and_then(|options| options.subscription.as_ref());
+    let missing = subscription.map(|subscription| crate::group::options::missing_topics(node, subscription));
+    let named = missing.into_iter().flatten().take(MAX_NAMED);
+    named
+        .map(|topic| format!("topic {topic} does not exist; the member reads it when it is created"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_is_named_only_if_it_has_no_effect() {
+        let from = |start: v1::TailStart| {
+            tail(&v1::TailRequest { start: start.into(), offset: 7, ..Default::default() })
+        };
+        assert_eq!(from(v1::TailStart::Unspecified), ["offset has no effect without TAIL_START_OFFSET"]);
+        assert!(from(v1::TailStart::Offset).is_empty());
+        let position = v1::ListOffsetsPartition { topic: "t".into(), timestamp_ms: 5, ..Default::default() };
+        let to = Some(v1::reset_offsets_request::To::Position(position));
+        assert_eq!(reset_offsets(&v1::ResetOffsetsRequest { to, ..Default::default() }).len(), 2);
+        assert!(commit_offsets(&v1::CommitOffsetsRequest::default()).is_empty());
+    }
+}
