@@ -93,7 +93,7 @@ codes! {
     NotEnoughReplicasAfterAppend = 24, "NOT_ENOUGH_REPLICAS_AFTER_APPEND", Yes;
     /// The request timed out. A write may or may not have happened.
     RequestTimedOut = 25, "REQUEST_TIMED_OUT", Yes;
-    /// The log directory failed or is full. Nothing was appended.
+    /// The log directory failed or is full. If it failed, a write may have happened.
     StorageError = 26, "STORAGE_ERROR", Yes;
     /// The server has reached one of its limits (memory, requests in flight).
     Throttled = 27, "THROTTLED", Yes;
