@@ -19,7 +19,7 @@ pub enum Profile {
     /// Mostly the kinds of kinds.rs, such as damaged files.
     Files,
     /// All faults, and controllers that are lost or restored. Deleted topics and rights may come back then, so
-    /// nobody deletes any.
+    /// only a side topic of transactions is deleted.
     Restores,
 }
 
@@ -111,17 +111,20 @@ impl Plan {
         Plan { profile, kinds, groups, transactions, ..Plan::new(seed) }
     }
 
-    /// Returns whether topics are deleted and created again.
+    /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
+    /// topic has the name at each time, and a restore can bring a deleted topic back.
     pub fn recreates_topics(&self) -> bool {
-        let is_enabled =
-            self.kinds.iter().any(|kind| matches!(kind, FaultKind::RecreatedTopic | FaultKind::ReadingOn));
-        is_enabled && self.profile != Profile::Restores
+        self.deletes_topics() && self.profile != Profile::Restores
+    }
+
+    fn deletes_topics(&self) -> bool {
+        self.kinds.iter().any(|kind| matches!(kind, FaultKind::RecreatedTopic | FaultKind::ReadingOn))
     }
 
     /// Returns the topics besides the usual ones to which transactions write.
     pub fn side_topics(&self) -> Vec<Topic> {
         let unclean = self.kinds.contains(&FaultKind::UncleanElection).then_some(UNCLEAN);
-        let passing = self.recreates_topics().then_some(PASSING);
+        let passing = self.deletes_topics().then_some(PASSING);
         unclean.into_iter().chain(passing).filter(|_| self.transactions).collect()
     }
 
