@@ -15,15 +15,17 @@ check:
     for released in tests/released/*.binpb; do "$(scripts/tool buf)" breaking --against "$released" || exit 1; done
     "$(scripts/tool cargo-deny)" check bans licenses sources
     scripts/lint
+    scripts/lint-clients
 
 # Fix formatting and simple clippy warnings
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# Generate the Rust code of the protos
+# Generate the Rust code of the protos, and the stubs of the client libraries
 protos:
     cargo run -p thalweg-proto-generator
+    scripts/client-stubs
 
 # Run the quick tests
 test:

@@ -1,0 +1,129 @@
+package thalweg
+
+import (
+	"context"
+	"crypto/rand"
+	"time"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+)
+
+// A topic that was created through another broker can be unknown for a moment.
+const newTopicTime = 2 * time.Second
+
+// TopicOptions are the options of a new topic. Zero values mean the cluster's defaults.
+type TopicOptions struct {
+	Partitions        int32
+	ReplicationFactor int32
+	// Configs are settings such as "retention.ms".
+	Configs map[string]string
+	// ExistOK accepts a topic that exists already, and leaves it as it is.
+	ExistOK bool
+}
+
+// Topic is the description of a topic.
+type Topic struct {
+	Name string
+	// ID differs from the id of each earlier topic with this name.
+	ID         string
+	Partitions []Partition
+	// Configs are the settings that differ from their defaults.
+	Configs map[string]string
+}
+
+// Partition has the brokers of a partition, by their ids.
+type Partition struct {
+	Index int32
+	// Leader is -1 if there is none.
+	Leader         int32
+	Replicas       []int32
+	InSyncReplicas []int32
+}
+
+// CreateTopic creates a topic. The options may be nil.
+func (c *Client) CreateTopic(ctx context.Context, name string, options *TopicOptions) error {
+	o := orZero(options)
+	// The request id lets the broker recognise a retry.
+	topic := &pb.NewTopic{Name: name, Configs: o.Configs, RequestId: rand.Text()}
+	if o.Partitions != 0 {
+		topic.Partitions = &o.Partitions
+	}
+	if o.ReplicationFactor != 0 {
+		topic.ReplicationFactor = &o.ReplicationFactor
+	}
+	request := &pb.CreateTopicsRequest{Topics: []*pb.NewTopic{topic}}
+	err := c.call(ctx, c.timeout, pb.AdminService_CreateTopics_FullMethodName, request, &pb.CreateTopicsResponse{})
+	if o.ExistOK && err.is("TOPIC_ALREADY_EXISTS") {
+		return nil
+	}
+	return err.orNil()
+}
+
+// ListTopics returns the names of all topics that are not internal, in order.
+func (c *Client) ListTopics(ctx context.Context) ([]string, error) {
+	var names []string
+	for request := (&pb.ListTopicsRequest{}); ; {
+		var page pb.ListTopicsResponse
+		if err := c.call(ctx, c.timeout, pb.AdminService_ListTopics_FullMethodName, request, &page); err != nil {
+			return nil, err
+		}
+		for _, topic := range page.Topics {
+			names = append(names, topic.Name)
+		}
+		if request.PageToken = page.NextPageToken; request.PageToken == "" {
+			return names, nil
+		}
+	}
+}
+
+// DescribeTopic returns the partitions and the settings of a topic.
+func (c *Client) DescribeTopic(ctx context.Context, name string) (*Topic, error) {
+	var answer pb.DescribeTopicsResponse
+	request := &pb.DescribeTopicsRequest{Names: []string{name}}
+	if err := c.call(ctx, c.timeout, pb.AdminService_DescribeTopics_FullMethodName, request, &answer); err != nil {
+		return nil, err
+	}
+	found, err := onlyTopic(answer.Results)
+	if err != nil {
+		return nil, err
+	}
+	topic := &Topic{Name: found.Name, ID: found.TopicId, Configs: found.Configs}
+	for _, one := range found.Partitions {
+		topic.Partitions = append(topic.Partitions, Partition{one.Partition, one.LeaderId, one.Replicas, one.Isr})
+	}
+	return topic, nil
+}
+
+// DeleteTopic deletes a topic with all its records.
+func (c *Client) DeleteTopic(ctx context.Context, name string) error {
+	request := &pb.DeleteTopicsRequest{Names: []string{name}}
+	err := c.call(ctx, c.timeout, pb.AdminService_DeleteTopics_FullMethodName, request, &pb.DeleteTopicsResponse{})
+	// An attempt without an answer may have deleted the topic.
+	if err.is("UNKNOWN_TOPIC") && err.MaybeWritten {
+		return nil
+	}
+	return err.orNil()
+}
+
+// metadata returns what the broker knows about a topic. It needs no right to administer, and no controller.
+func (c *Client) metadata(ctx context.Context, timeout time.Duration, name string) (*pb.Topic, *Error) {
+	request := &pb.MetadataRequest{Topics: []string{name}}
+	for began := time.Now(); ; {
+		var answer pb.MetadataResponse
+		if err := c.call(ctx, timeout, pb.ClusterService_Metadata_FullMethodName, request, &answer); err != nil {
+			err.MaybeWritten = false
+			return nil, err
+		}
+		topic, err := onlyTopic(answer.Topics)
+		if err == nil || !err.Retriable || time.Since(began) > newTopicTime || !sleep(ctx, 100*time.Millisecond) {
+			return topic, err
+		}
+	}
+}
+
+func onlyTopic(results []*pb.DescribeTopicResult) (*pb.Topic, *Error) {
+	if len(results) != 1 {
+		return nil, &Error{Code: "INTERNAL", Message: "the answer does not describe one topic"}
+	}
+	return results[0].Topic, fromField(results[0].Error)
+}

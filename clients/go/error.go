@@ -1,0 +1,61 @@
+package thalweg
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// Error is a failure that a server reported, or one of the client. Get it with [errors.As].
+type Error struct {
+	// Code is a server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
+	// HANDLER_FAILED, JOB_TIMED_OUT and CLOSED.
+	Code string
+	// Message is the cause, for people.
+	Message string
+	// Retriable tells whether the same operation may succeed later. The client has already retried until its time limit.
+	Retriable bool
+	// MaybeWritten tells whether a write or a commit may have happened. Repeating it can then write records twice.
+	MaybeWritten bool
+	cause        error
+}
+
+// Error returns the code and the message.
+func (e *Error) Error() string { return e.Code + ": " + e.Message }
+
+// Unwrap returns the error of a handler or of a context, if that was the cause.
+func (e *Error) Unwrap() error { return e.cause }
+
+// is tells whether there is an error, and it has one of the codes.
+func (e *Error) is(codes ...string) bool { return e != nil && slices.Contains(codes, e.Code) }
+
+// orNil avoids an interface that holds a nil pointer.
+func (e *Error) orNil() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+// fromStatus converts a failed call. A status without a code of Thalweg comes from the network or from a proxy.
+func fromStatus(err error, trailers metadata.MD, address string) *Error {
+	s := status.Convert(err)
+	trailer := func(name string) string { return strings.Join(trailers.Get("thalweg-"+name), "") }
+	if code := trailer("error-code"); code != "" {
+		return &Error{Code: code, Message: s.Message(), Retriable: trailer("retriable") == "true", MaybeWritten: trailer("maybe-written") == "true"}
+	}
+	message := fmt.Sprintf("%s: %s: %s", address, s.Code(), s.Message())
+	return &Error{Code: "CONNECTION_FAILED", Message: message, Retriable: true, MaybeWritten: true}
+}
+
+// fromField converts an error that is a field of an answer. It returns nil for nil.
+func fromField(err *pb.Error) *Error {
+	if err == nil {
+		return nil
+	}
+	return &Error{Code: strings.TrimPrefix(err.Code.String(), "ERROR_CODE_"), Message: err.Message, Retriable: err.Retriable}
+}

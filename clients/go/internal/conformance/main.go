@@ -1,0 +1,267 @@
+// The driver of the conformance suite.
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/signal"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	thalweg "github.com/thalweg-dev/thalweg/clients/go"
+	"go.opentelemetry.io/otel/trace"
+)
+
+type fields = map[string]any
+
+var (
+	job struct {
+		Job, Addresses, Topic, Group, To string
+		Bulk, Loop, Latest               bool
+		Concurrency, Records, Size       int
+		Offset                           *int64
+		TimeMs                           int64  `json:"time_ms"`
+		BufferBytes                      int    `json:"buffer_bytes"`
+		DeliveryTimeoutMs                int64  `json:"delivery_timeout_ms"`
+		CommitIntervalMs                 int64  `json:"commit_interval_ms"`
+		JobTimeoutMs                     int64  `json:"job_timeout_ms"`
+		SessionTimeoutMs                 int64  `json:"session_timeout_ms"`
+		InstanceID                       string `json:"instance_id"`
+		DeadLetter                       string `json:"dead_letter"`
+		TraceID                          string `json:"trace_id"`
+	}
+	client       *thalweg.Client
+	errOnPurpose = errors.New("on purpose")
+)
+
+func millis(count int64) time.Duration { return time.Duration(count) * time.Millisecond }
+
+func emit(event string, parts ...fields) {
+	all := fields{"event": event, "time_ms": time.Now().UnixMilli()}
+	for _, part := range parts {
+		maps.Copy(all, part)
+	}
+	line, _ := json.Marshal(all)
+	fmt.Println(string(line))
+}
+
+func describe(err error) fields {
+	failure := &thalweg.Error{}
+	errors.As(err, &failure)
+	return fields{"code": failure.Code, "retriable": failure.Retriable, "message": fmt.Sprint(err)}
+}
+
+func emitRecord(ctx context.Context, event string, r *thalweg.Record) {
+	headers := [][2]any{}
+	for _, header := range r.Headers {
+		headers = append(headers, [2]any{header.Key, header.Value})
+	}
+	emit(event, fields{
+		"partition": r.Partition, "offset": r.Offset, "timestamp_ms": r.Timestamp.UnixMilli(), "headers": headers,
+		"key": r.Key, "value": r.Value[:min(len(r.Value), 1000)], "trace_id": trace.SpanContextFromContext(ctx).TraceID(),
+	})
+}
+
+func readMessage(input *json.Decoder) (thalweg.Message, error) {
+	var given struct {
+		Key, Value  []byte
+		Headers     [][2]*string
+		TimestampMs int64 `json:"timestamp_ms"`
+	}
+	err := input.Decode(&given)
+	message := thalweg.Message{Key: given.Key, Value: given.Value}
+	if given.TimestampMs != 0 {
+		message.Timestamp = time.UnixMilli(given.TimestampMs)
+	}
+	for _, pair := range given.Headers {
+		header := thalweg.Header{Key: *pair[0]}
+		if pair[1] != nil {
+			header.Value, _ = base64.StdEncoding.DecodeString(*pair[1])
+		}
+		message.Headers = append(message.Headers, header)
+	}
+	return message, err
+}
+
+func produce(ctx context.Context) error {
+	options := &thalweg.ProducerOptions{BufferBytes: job.BufferBytes, DeliveryTimeout: millis(job.DeliveryTimeoutMs)}
+	producer, input := client.Producer(job.Topic, options), json.NewDecoder(os.Stdin)
+	var reports sync.WaitGroup
+	for number := 0; ; number++ {
+		message, err := readMessage(input)
+		if errors.Is(err, io.EOF) {
+			reports.Wait()
+			return producer.Flush(ctx)
+		}
+		delivery, err := producer.Send(ctx, message)
+		if err != nil {
+			return err
+		}
+		if job.Bulk {
+			emit("accepted")
+			continue
+		}
+		reports.Go(func() {
+			if position, err := delivery.Wait(ctx); err != nil {
+				emit("failed", fields{"number": number}, describe(err))
+			} else {
+				emit("written", fields{"number": number, "partition": position.Partition, "offset": position.Offset})
+			}
+		})
+	}
+}
+
+func handle(ctx context.Context, record *thalweg.Record) error {
+	emitRecord(ctx, "began", record)
+	if bytes.HasPrefix(record.Value, []byte("fail")) {
+		return errOnPurpose
+	}
+	var ms time.Duration
+	if _, err := fmt.Sscanf(string(record.Value), "sleep %d", &ms); err == nil {
+		time.Sleep(ms * time.Millisecond)
+	}
+	emitRecord(ctx, "finished", record)
+	return nil
+}
+
+func consumer() *thalweg.Consumer {
+	return client.Consumer(job.Group, []string{job.Topic}, &thalweg.ConsumerOptions{
+		StartAtLatest: job.Latest, InstanceID: job.InstanceID, CommitInterval: millis(job.CommitIntervalMs),
+		JobTimeout: millis(job.JobTimeoutMs), SessionTimeout: millis(job.SessionTimeoutMs),
+	})
+}
+
+func consume(ctx context.Context) error {
+	if !job.Loop {
+		return consumer().Run(ctx, handle, &thalweg.RunOptions{Concurrency: job.Concurrency, DeadLetter: job.DeadLetter})
+	}
+	for record, err := range consumer().Records(ctx) {
+		if err == nil {
+			err = handle(ctx, record)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func transform(ctx context.Context) error {
+	producer := client.TransactionalProducer(job.Group, nil)
+	return consumer().Transform(ctx, producer, func(ctx context.Context, r *thalweg.Record, t *thalweg.Transaction) error {
+		_, err := t.Send(ctx, job.To, thalweg.Message{Value: r.Value, Partition: &r.Partition})
+		return errors.Join(err, handle(ctx, r))
+	})
+}
+
+func transactions(ctx context.Context) error {
+	producer := client.TransactionalProducer(job.Group, nil)
+	write := func(value string, outcome error) error {
+		return producer.Transact(ctx, func(t *thalweg.Transaction) error {
+			_, err := t.Send(ctx, job.Topic, thalweg.Message{Value: []byte(value)})
+			return errors.Join(err, outcome)
+		})
+	}
+	if err := write("aborted", errOnPurpose); !errors.Is(err, errOnPurpose) {
+		return err
+	}
+	return write("committed", nil)
+}
+
+func read(ctx context.Context) error {
+	options := &thalweg.ReadOptions{UntilEnd: true}
+	if job.Offset != nil {
+		options.Start = thalweg.AtOffset(*job.Offset)
+	} else if job.TimeMs != 0 {
+		options.Start = thalweg.AtTime(time.UnixMilli(job.TimeMs))
+	}
+	for record, err := range client.Read(ctx, job.Topic, options) {
+		if err != nil {
+			return err
+		}
+		emitRecord(ctx, "record", record)
+	}
+	return nil
+}
+
+func topics(ctx context.Context) error {
+	created := client.CreateTopic(ctx, job.Topic, &thalweg.TopicOptions{Partitions: 3, Configs: map[string]string{"retention.ms": "3600000"}})
+	accepted := client.CreateTopic(ctx, job.Topic, &thalweg.TopicOptions{ExistOK: true})
+	names, listed := client.ListTopics(ctx)
+	topic, described := client.DescribeTopic(ctx, job.Topic)
+	if err := errors.Join(created, accepted, listed, described); err != nil {
+		return err
+	}
+	emit("topics", fields{
+		"partitions": len(topic.Partitions), "retention": topic.Configs["retention.ms"], "listed": slices.Contains(names, job.Topic),
+		"second_creation": describe(client.CreateTopic(ctx, job.Topic, nil))["code"],
+	})
+	return client.DeleteTopic(ctx, job.Topic)
+}
+
+func writeMany(ctx context.Context) error {
+	producer, value := client.Producer(job.Topic, nil), bytes.Repeat([]byte("x"), job.Size)
+	emit("began")
+	for range job.Records {
+		if _, err := producer.Send(ctx, thalweg.Message{Value: value}); err != nil {
+			return err
+		}
+	}
+	defer emit("finished")
+	return producer.Flush(ctx)
+}
+
+func readMany(ctx context.Context) error {
+	count := 0
+	for _, err := range consumer().Records(ctx) {
+		if count++; err != nil {
+			return err
+		} else if count == 1 {
+			emit("began")
+		} else if count == job.Records {
+			emit("finished")
+			break
+		}
+	}
+	return nil
+}
+
+func run() (err error) {
+	if err = json.Unmarshal([]byte(os.Args[1]), &job); err != nil {
+		return err
+	}
+	if client, err = thalweg.NewClient(job.Addresses, nil); err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if id, err := trace.TraceIDFromHex(job.TraceID); err == nil {
+		span := trace.SpanContextConfig{TraceID: id, SpanID: trace.SpanID{1}, TraceFlags: trace.FlagsSampled}
+		ctx = trace.ContextWithSpanContext(ctx, trace.NewSpanContext(span))
+	}
+	return map[string]func(context.Context) error{
+		"produce": produce, "consume": consume, "transform": transform, "transactions": transactions, "read": read,
+		"topics": topics, "write_many": writeMany, "read_many": readMany,
+	}[job.Job](ctx)
+}
+
+func main() {
+	if err := run(); err != nil {
+		emit("error", describe(err))
+		os.Exit(1)
+	}
+	if job.Records > 0 {
+		// The benchmark reads the memory of this process.
+		_, _ = io.ReadAll(os.Stdin)
+	}
+}

@@ -1,0 +1,127 @@
+package thalweg
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+)
+
+// Header is a header of a record. A nil value is null.
+type Header struct {
+	Key   string
+	Value []byte
+}
+
+// Message is a record to write. A nil key or value is null, which differs from an empty one.
+type Message struct {
+	// Key chooses the partition: messages with the same key go to the same one.
+	Key     []byte
+	Value   []byte
+	Headers []Header
+	// Partition replaces the choice by the key.
+	Partition *int32
+	// Timestamp defaults to the time at which the broker gets the message.
+	Timestamp time.Time
+}
+
+// Position is the place of a written record. Offset is -1 if the broker recognised a retry but forgot its offset.
+type Position struct {
+	Partition int32
+	Offset    int64
+}
+
+// Record is a record that was read. A nil key or value is null.
+type Record struct {
+	Topic     string
+	Partition int32
+	Offset    int64
+	Timestamp time.Time
+	Key       []byte
+	Value     []byte
+	Headers   []Header
+}
+
+// Header returns the value of the last header with this key, or nil.
+func (r *Record) Header(key string) []byte {
+	for _, header := range slices.Backward(r.Headers) {
+		if header.Key == key {
+			return header.Value
+		}
+	}
+	return nil
+}
+
+// TraceContext adds the OpenTelemetry context in which the record was sent to ctx. Handlers already get it.
+func (r *Record) TraceContext(ctx context.Context) context.Context {
+	parent := r.Header("traceparent")
+	if parent == nil {
+		return ctx
+	}
+	carrier := propagation.MapCarrier{"traceparent": string(parent), "tracestate": string(r.Header("tracestate"))}
+	return propagation.TraceContext{}.Extract(ctx, carrier)
+}
+
+// toProto converts the message, and adds the trace context of ctx unless the message has one.
+func (m *Message) toProto(ctx context.Context) *pb.Record {
+	record := &pb.Record{Key: m.Key, Value: m.Value}
+	if !m.Timestamp.IsZero() {
+		record.TimestampMs = new(m.Timestamp.UnixMilli())
+	}
+	needsTrace := trace.SpanContextFromContext(ctx).IsValid()
+	for _, header := range m.Headers {
+		record.Headers = append(record.Headers, &pb.Header{Key: header.Key, Value: header.Value})
+		needsTrace = needsTrace && header.Key != "traceparent"
+	}
+	if needsTrace {
+		carrier := propagation.MapCarrier{}
+		propagation.TraceContext{}.Inject(ctx, carrier)
+		for key, value := range carrier {
+			record.Headers = append(record.Headers, &pb.Header{Key: key, Value: []byte(value)})
+		}
+	}
+	return record
+}
+
+func decode(data *pb.PartitionData) []Record {
+	encoded := data.GetRecords().GetRecords()
+	records := make([]Record, len(encoded))
+	for at, one := range encoded {
+		records[at] = Record{data.Topic, data.Partition, one.Offset, time.UnixMilli(one.GetTimestampMs()), one.Key, one.Value, nil}
+		for _, header := range one.Headers {
+			records[at].Headers = append(records[at].Headers, Header{header.Key, header.Value})
+		}
+	}
+	return records
+}
+
+func isolation(readUncommitted bool) pb.IsolationLevel {
+	if readUncommitted {
+		return pb.IsolationLevel_ISOLATION_LEVEL_READ_UNCOMMITTED
+	}
+	return pb.IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED
+}
+
+// PartitionForKey returns the partition of a key. It is the same as in all other clients of Thalweg, and in Kafka's Java
+// client.
+func PartitionForKey(key []byte, partitions int32) int32 {
+	// This is the 32-bit murmur2 hash.
+	const factor = 0x5bd1e995
+	h := 0x9747b28c ^ uint32(len(key))
+	for ; len(key) >= 4; key = key[4:] {
+		k := binary.LittleEndian.Uint32(key) * factor
+		h = h*factor ^ (k^k>>24)*factor
+	}
+	if len(key) > 0 {
+		for at, b := range key {
+			h ^= uint32(b) << (8 * at)
+		}
+		h *= factor
+	}
+	h = (h ^ h>>13) * factor
+	return int32((h^h>>15)&0x7fffffff) % partitions
+}

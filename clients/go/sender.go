@@ -1,0 +1,406 @@
+package thalweg
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// A batch stays below the 1 MiB that nginx allows for a request by default.
+	batchBytes     = 512 << 10
+	maxRecordBytes = 63 << 20
+	// The bytes that a record and a header count beside their data.
+	recordOverhead = 64
+	headerOverhead = 16
+	maxFailures    = 1000
+	maxRequests    = 64
+)
+
+// identity is a producer id and its epoch.
+type identity struct {
+	id    int64
+	epoch int32
+}
+
+// place names a partition.
+type place struct {
+	topic     string
+	partition int32
+}
+
+func (p place) String() string { return fmt.Sprintf("%s-%d", p.topic, p.partition) }
+
+type outcome struct {
+	offset int64
+	err    *Error
+}
+
+type batch struct {
+	place
+	sender  *sender
+	created time.Time
+	// The records as fields of a RecordSet, and the end of each record.
+	encoded []byte
+	ends    []int
+	size    int
+	// Closed when the outcomes are set.
+	done     chan struct{}
+	outcomes []outcome
+}
+
+// batchQueue has the batches of one partition. One goroutine writes them, one after the other.
+type batchQueue struct {
+	waiting []*batch
+	// The newest batch, until the queue is idle.
+	last *batch
+	// Ends the linger.
+	hurry    chan struct{}
+	identity *identity
+	sequence int32
+	// Whether the next write needs a new epoch, because the broker's sequence is not known.
+	isInDoubt bool
+}
+
+type topicState struct {
+	partitions int32
+	lookedUpAt time.Time
+	// The partition for records without a key. It changes with each batch.
+	sticky int32
+}
+
+// sender collects records in batches, and writes each batch once.
+type sender struct {
+	client          *Client
+	options         ProducerOptions
+	transactionalID string
+	room            *semaphore.Weighted
+	// Limits the requests under way, so that the batches of many partitions grow while they wait.
+	requests *semaphore.Weighted
+
+	mu       sync.Mutex
+	topics   map[string]*topicState
+	queues   map[place]*batchQueue
+	failures []*Error
+
+	identityMu sync.Mutex
+	identity   *identity
+}
+
+func newSender(client *Client, o ProducerOptions, transactionalID string) *sender {
+	o.Linger = max(cmp.Or(o.Linger, 5*time.Millisecond), 0)
+	o.BufferBytes = cmp.Or(o.BufferBytes, 32<<20)
+	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, 120*time.Second)
+	return &sender{
+		client: client, options: o, transactionalID: transactionalID,
+		room: semaphore.NewWeighted(int64(o.BufferBytes)), requests: semaphore.NewWeighted(maxRequests),
+		topics: map[string]*topicState{}, queues: map[place]*batchQueue{},
+	}
+}
+
+// lookUp gets the number of partitions. It fails if the topic does not exist.
+func (s *sender) lookUp(ctx context.Context, topic string) *Error {
+	found, err := s.client.metadata(ctx, s.options.DeliveryTimeout, topic)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	count := int32(len(found.Partitions))
+	s.topics[topic] = &topicState{partitions: count, lookedUpAt: time.Now(), sticky: rand.N(count)}
+	return nil
+}
+
+// choosePartition returns false if the topic, or the partition that the message names, is not known.
+func (s *sender) choosePartition(topic string, message *Message, now time.Time) (int32, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := s.topics[topic]
+	if known == nil {
+		return 0, false
+	}
+	if now.Sub(known.lookedUpAt) > metadataAge {
+		known.lookedUpAt = now
+		// After a failure, the old number stays.
+		go s.lookUp(s.client.ctx, topic)
+	}
+	switch {
+	case message.Partition != nil:
+		return *message.Partition, 0 <= *message.Partition && *message.Partition < known.partitions
+	case message.Key != nil:
+		return PartitionForKey(message.Key, known.partitions), true
+	default:
+		return known.sticky, true
+	}
+}
+
+func (s *sender) send(ctx context.Context, topic string, message *Message) (Delivery, error) {
+	record := message.toProto(ctx)
+	length := proto.Size(record)
+	size := length + recordOverhead + headerOverhead*len(record.Headers)
+	if limit := min(s.options.BufferBytes, maxRecordBytes); size > limit {
+		text := fmt.Sprintf("the record needs %d bytes, and this producer's limit is %d", size, limit)
+		return Delivery{}, &Error{Code: "MESSAGE_TOO_LARGE", Message: text}
+	}
+	now := time.Now()
+	partition, isKnown := s.choosePartition(topic, message, now)
+	if !isKnown {
+		if err := s.lookUp(ctx, topic); err != nil {
+			return Delivery{}, err
+		}
+		now = time.Now()
+		if partition, isKnown = s.choosePartition(topic, message, now); !isKnown {
+			return Delivery{}, &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("topic %s has no partition %d", topic, partition)}
+		}
+	}
+	if !s.room.TryAcquire(int64(size)) {
+		if err := s.waitForRoom(ctx, size); err != nil {
+			return Delivery{}, err
+		}
+		now = time.Now()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	b := s.batchFor(place{topic, partition}, size, now)
+	encoded := protowire.AppendVarint(protowire.AppendTag(b.encoded, 1, protowire.BytesType), uint64(length))
+	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(encoded, record)
+	if err != nil {
+		s.room.Release(int64(size))
+		return Delivery{}, &Error{Code: "INVALID_REQUEST", Message: err.Error()}
+	}
+	b.encoded, b.ends, b.size = encoded, append(b.ends, len(encoded)), b.size+size
+	return Delivery{b, len(b.ends) - 1}, nil
+}
+
+func (s *sender) waitForRoom(ctx context.Context, size int) *Error {
+	s.hurryAll()
+	ctx, cancel := context.WithTimeout(ctx, s.options.DeliveryTimeout)
+	defer cancel()
+	if err := s.room.Acquire(ctx, int64(size)); err != nil {
+		return &Error{Code: "BUFFER_FULL", Message: "the buffer has no room: " + err.Error(), Retriable: true, cause: err}
+	}
+	return nil
+}
+
+// batchFor returns a batch with room for a record. It needs the lock.
+func (s *sender) batchFor(at place, size int, now time.Time) *batch {
+	q := s.queues[at]
+	if q == nil {
+		q = &batchQueue{hurry: make(chan struct{}, 1)}
+		s.queues[at] = q
+	}
+	if len(q.waiting) > 0 {
+		// All records of a batch share its deadline, so an old batch takes no further ones.
+		if q.last.size+size <= batchBytes && now.Sub(q.last.created) <= s.options.Linger+s.options.DeliveryTimeout/100 {
+			return q.last
+		}
+		s.leaveSticky(at)
+		q.endLinger()
+	}
+	if q.last == nil {
+		go s.writeQueue(q)
+	}
+	q.last = &batch{place: at, sender: s, created: now, done: make(chan struct{})}
+	q.waiting = append(q.waiting, q.last)
+	return q.last
+}
+
+func (q *batchQueue) endLinger() {
+	select {
+	case q.hurry <- struct{}{}:
+	default:
+	}
+}
+
+func (s *sender) leaveSticky(at place) {
+	if known := s.topics[at.topic]; known.sticky == at.partition {
+		known.sticky = (known.sticky + 1) % known.partitions
+	}
+}
+
+// writeQueue runs until the queue is empty.
+func (s *sender) writeQueue(q *batchQueue) {
+	for isEmpty := false; !isEmpty; {
+		s.mu.Lock()
+		b, isOpen := q.waiting[0], len(q.waiting) == 1
+		s.mu.Unlock()
+		if isOpen {
+			select {
+			case <-q.hurry:
+			case <-time.After(time.Until(b.created.Add(s.options.Linger))):
+			}
+		}
+		ctx, cancel := context.WithDeadline(context.Background(), b.created.Add(s.options.DeliveryTimeout))
+		// After the deadline, the write below fails without a request.
+		hasTurn := s.requests.Acquire(ctx, 1) == nil
+		cancel()
+		s.mu.Lock()
+		q.waiting = slices.Delete(q.waiting, 0, 1)
+		s.leaveSticky(b.place)
+		s.mu.Unlock()
+
+		b.outcomes = make([]outcome, len(b.ends))
+		s.write(q, b, 0, len(b.ends))
+		b.encoded, b.ends = nil, nil
+		if hasTurn {
+			s.requests.Release(1)
+		}
+
+		s.mu.Lock()
+		for at, one := range b.outcomes {
+			if one.err != nil && len(s.failures) < maxFailures && (at == 0 || one.err != b.outcomes[at-1].err) {
+				s.failures = append(s.failures, one.err)
+			}
+		}
+		if isEmpty = len(q.waiting) == 0; isEmpty {
+			q.last = nil
+		}
+		close(b.done)
+		s.mu.Unlock()
+		s.room.Release(int64(b.size))
+	}
+}
+
+// write writes some records of a batch. If the broker refuses one of them, it writes each half, so that the record
+// fails alone.
+func (s *sender) write(q *batchQueue, b *batch, from, to int) {
+	if from == to {
+		return
+	}
+	err := s.writeOnce(q, b, from, to)
+	if err.is("MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION") && !err.MaybeWritten && to-from > 1 {
+		s.write(q, b, from, (from+to)/2)
+		s.write(q, b, (from+to)/2, to)
+		return
+	}
+	for at := from; at < to; at++ {
+		b.outcomes[at].err = err
+	}
+}
+
+func (s *sender) writeOnce(q *batchQueue, b *batch, from, to int) *Error {
+	deadline := b.created.Add(s.options.DeliveryTimeout)
+	if time.Now().After(deadline) {
+		return &Error{Code: "REQUEST_TIMED_OUT", Message: fmt.Sprintf("earlier records took %v", s.options.DeliveryTimeout), Retriable: true}
+	}
+	if q.identity == nil || q.isInDoubt {
+		next, err := s.nextIdentity(q, deadline)
+		if err != nil {
+			return err
+		}
+		q.identity, q.sequence, q.isInDoubt = next, 0, false
+	}
+	start, records := 0, &pb.RecordSet{}
+	if from > 0 {
+		start = b.ends[from-1]
+	}
+	// The encoder copies unknown fields as they are.
+	records.ProtoReflect().SetUnknown(b.encoded[start:b.ends[to-1]])
+	request := &pb.ProduceRequest{
+		Topic: b.topic, Partition: &b.partition, Payload: &pb.ProduceRequest_Records{Records: records},
+		Producer:        &pb.ProducerSequence{ProducerId: q.identity.id, ProducerEpoch: q.identity.epoch, Sequence: q.sequence},
+		TransactionalId: s.transactionalID,
+	}
+	var answer pb.ProduceResponse
+	err := s.client.call(s.client.ctx, time.Until(deadline), pb.ProducerService_Produce_FullMethodName, request, &answer)
+	if err != nil && !err.is("DUPLICATE_SEQUENCE") {
+		// With these codes, the broker has forgotten the sequence, for example after a quiet week.
+		isLost := err.is("UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH")
+		q.isInDoubt = s.transactionalID == "" && (isLost || err.MaybeWritten)
+		if q.isInDoubt && !err.MaybeWritten && q.sequence > 0 {
+			return s.writeOnce(q, b, from, to)
+		}
+		return err
+	}
+	for at := range to - from {
+		b.outcomes[from+at].offset = -1
+		if at < len(answer.Positions) {
+			b.outcomes[from+at].offset = answer.Positions[at].Offset
+		}
+	}
+	q.sequence = (q.sequence + int32(to-from)) & 0x7fffffff
+	return nil
+}
+
+// nextIdentity begins a partition with the producer's identity. Later, a higher epoch makes the broker refuse late requests.
+func (s *sender) nextIdentity(q *batchQueue, deadline time.Time) (next *identity, err *Error) {
+	if q.identity != nil {
+		return s.initProducer(s.client.ctx, time.Until(deadline), q.identity, nil)
+	}
+	s.identityMu.Lock()
+	defer s.identityMu.Unlock()
+	if s.identity == nil {
+		s.identity, err = s.initProducer(s.client.ctx, time.Until(deadline), nil, nil)
+	}
+	return s.identity, err
+}
+
+// initProducer gets a new identity, or the one after current.
+func (s *sender) initProducer(ctx context.Context, timeout time.Duration, current *identity, transactionMs *uint32) (*identity, *Error) {
+	request := &pb.InitProducerRequest{TransactionalId: s.transactionalID, TransactionTimeoutMs: transactionMs}
+	if current != nil {
+		request.ProducerId, request.ProducerEpoch = &current.id, &current.epoch
+	}
+	var answer pb.InitProducerResponse
+	if err := s.client.call(ctx, timeout, pb.ProducerService_InitProducer_FullMethodName, request, &answer); err != nil {
+		err.MaybeWritten = false
+		return nil, err
+	}
+	return &identity{answer.ProducerId, answer.ProducerEpoch}, nil
+}
+
+// beginTransaction starts all sequences at 0. No batch may be unfinished.
+func (s *sender) beginTransaction(next *identity) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.identity, s.failures = next, nil
+	clear(s.queues)
+}
+
+// forgetFailure notes that the application knows a failure. In a transaction it must still prevent the commit.
+func (s *sender) forgetFailure(err *Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.transactionalID == "" {
+		s.failures = slices.DeleteFunc(s.failures, func(one *Error) bool { return one == err })
+	}
+}
+
+// hurryAll ends the linger of all batches. It returns the newest unfinished batch of each partition.
+func (s *sender) hurryAll() (last []*batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.queues {
+		if q.last != nil {
+			q.endLinger()
+			last = append(last, q.last)
+		}
+	}
+	return last
+}
+
+func (s *sender) flush(ctx context.Context) error {
+	for _, b := range s.hurryAll() {
+		select {
+		case <-b.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	failures := s.failures
+	if s.failures = nil; len(failures) > 0 {
+		return failures[0]
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+"""The error type and the logger."""
+
+import logging
+
+import grpc
+
+from .v1 import common_pb2
+
+log = logging.getLogger("thalweg")
+
+
+class Error(Exception):
+    """A failure that a server reported, or one of the client."""
+
+    code: str
+    """A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
+    HANDLER_FAILED, JOB_TIMED_OUT and CLOSED."""
+    message: str
+    """The cause, for people."""
+    retriable: bool
+    """Whether the same operation may succeed later. The client has already retried until its time limit."""
+    maybe_written: bool
+    """Whether a write or a commit may have happened. Repeating it can then write records twice."""
+
+    def __init__(self, code: str, message: str, retriable: bool = False, maybe_written: bool = False) -> None:
+        super().__init__(code, message, retriable, maybe_written)
+        self.code, self.message, self.retriable, self.maybe_written = code, message, retriable, maybe_written
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+def from_status(status: grpc.RpcError, address: str) -> Error:
+    """Converts a failed call. A status without a code of Thalweg comes from the network or from a proxy."""
+    trailers = dict(status.trailing_metadata() or ())  # type: ignore[arg-type, var-annotated]
+    if code := trailers.get("thalweg-error-code"):
+        retriable, maybe_written = (
+            trailers.get(f"thalweg-{name}") == "true" for name in ("retriable", "maybe-written")
+        )
+        return Error(str(code), status.details() or "", retriable, maybe_written)
+    return Error("CONNECTION_FAILED", f"{address}: {status.code().name}: {status.details()}", True, True)
+
+
+def from_field(error: common_pb2.Error) -> Error:
+    """Converts an error that is a field of an answer."""
+    is_known = error.code in common_pb2.ErrorCode.values()
+    name = common_pb2.ErrorCode.Name(error.code).removeprefix("ERROR_CODE_") if is_known else str(error.code)
+    return Error(name, error.message, error.retriable)

@@ -1,0 +1,126 @@
+"""Reads partitions without a group, with long polls."""
+
+import time
+from collections.abc import Iterable
+from datetime import datetime
+
+from . import _admin
+from ._connection import Connection
+from ._errors import Error, from_field, log
+from ._options import ReadOptions, check_names
+from ._records import Record, decode, isolation
+from .v1 import consumer_pb2
+from .v1.consumer_pb2 import OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST, OFFSET_SPEC_TIMESTAMP
+
+# The seconds between two lookups of the number of partitions.
+_METADATA_AGE = 30.0
+_RETRY_PAUSE = 0.2
+
+
+class Reader:
+    """The positions of one reader."""
+
+    def __init__(self, connection: Connection, topic: str, options: ReadOptions) -> None:
+        check_names(options, ReadOptions)
+        self._connection, self._topic = connection, topic
+        self._start = options.get("start", "earliest")
+        if isinstance(self._start, str) and self._start not in ("earliest", "latest"):
+            raise ValueError('start must be "earliest", "latest", an offset or a datetime')
+        self._isolation = isolation(options.get("read_uncommitted", False))
+        known = _admin.metadata(connection, topic)
+        self._topic_id, self._count = bytes.fromhex(known.topic_id), len(known.partitions)
+        partitions = options.get("partitions", range(self._count))
+        self._ends = self._offsets(partitions, OFFSET_SPEC_LATEST) if options.get("until_end") else None
+        self._follows_new_partitions = "partitions" not in options and self._ends is None
+        self._looked_up_at = time.monotonic()
+        self._positions = {
+            index: consumer_pb2.FetchPartition(topic=topic, topic_id=self._topic_id, partition=index, offset=offset)
+            for index, offset in self._first_offsets(partitions).items()
+        }
+        self._failing_since: dict[int, float] = {}
+
+    def _first_offsets(self, partitions: Iterable[int]) -> dict[int, int]:
+        if self._start == "earliest":
+            return self._offsets(partitions, OFFSET_SPEC_EARLIEST)
+        latest = self._offsets(partitions, OFFSET_SPEC_LATEST)
+        if isinstance(self._start, datetime):
+            found = self._offsets(partitions, OFFSET_SPEC_TIMESTAMP, round(self._start.timestamp() * 1000))
+            return {index: offset if offset >= 0 else latest[index] for index, offset in found.items()}
+        if isinstance(self._start, int):
+            for index, earliest in self._offsets(partitions, OFFSET_SPEC_EARLIEST).items():
+                if self._start < earliest or (self._start > latest[index] and self._ends is not None):
+                    message = f"{self._topic}-{index} can be read from offset {earliest} to {latest[index]}"
+                    raise Error("OFFSET_OUT_OF_RANGE", message)
+            return dict.fromkeys(partitions, self._start)
+        return latest
+
+    def _offsets(self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0) -> dict[int, int]:
+        request = consumer_pb2.ListOffsetsRequest(isolation_level=self._isolation)
+        for index in partitions:
+            request.partitions.add(
+                topic=self._topic, topic_id=self._topic_id, partition=index, spec=spec, timestamp_ms=time_ms
+            )
+        deadline = time.monotonic() + self._connection.timeout
+        while True:
+            answer = self._connection.call("ConsumerService/ListOffsets", request, consumer_pb2.ListOffsetsResponse)
+            error = next((from_field(result.error) for result in answer.results if result.HasField("error")), None)
+            if not error:
+                return {result.partition: result.offset for result in answer.results}
+            if not error.retriable or time.monotonic() > deadline:
+                raise error
+            time.sleep(_RETRY_PAUSE)
+
+    def poll(self) -> list[Record] | None:
+        """Returns the next records, or an empty list after a second without any. Returns None at the end."""
+        self._add_new_partitions()
+        ends = self._ends
+        positions = [one for one in self._positions.values() if ends is None or one.offset < ends[one.partition]]
+        if not positions:
+            return None
+        request = consumer_pb2.FetchRequest(partitions=positions, max_wait_ms=1000, isolation_level=self._isolation)
+        try:
+            answer = self._connection.call("ConsumerService/Fetch", request, consumer_pb2.FetchResponse)
+        except Error as error:
+            if len(positions) > 1 or error.retriable:
+                raise
+            self._recover(positions[0], error)
+            return []
+        records: list[Record] = []
+        for data in answer.partitions:
+            position = self._positions[data.partition]
+            if data.HasField("error"):
+                self._recover(position, from_field(data.error))
+                continue
+            records += (one for one in decode(data) if ends is None or one.offset < ends[one.partition])
+            position.offset = data.next_offset
+            if data.HasField("last_leader_epoch"):
+                position.last_leader_epoch = data.last_leader_epoch
+            # The next answer serves the other partitions first.
+            self._positions[data.partition] = self._positions.pop(data.partition)
+        failing = {data.partition for data in answer.partitions if data.HasField("error")}
+        self._failing_since = {index: since for index, since in self._failing_since.items() if index in failing}
+        if failing and not records:
+            time.sleep(_RETRY_PAUSE)
+        return records
+
+    def _recover(self, position: consumer_pb2.FetchPartition, error: Error) -> None:
+        """Continues after deleted records, and after passing errors. Raises all other errors."""
+        index, now = position.partition, time.monotonic()
+        if error.code == "OFFSET_OUT_OF_RANGE":
+            earliest = self._offsets([index], OFFSET_SPEC_EARLIEST)[index]
+            if position.offset < earliest:
+                text = "%s-%d: the offsets %d to %d were deleted before they were read"
+                log.warning(text, self._topic, index, position.offset, earliest - 1)
+                position.offset = earliest
+                position.ClearField("last_leader_epoch")
+                return
+        if not error.retriable or now - self._failing_since.setdefault(index, now) > self._connection.timeout:
+            raise error
+
+    def _add_new_partitions(self) -> None:
+        if self._follows_new_partitions and time.monotonic() - self._looked_up_at > _METADATA_AGE:
+            self._looked_up_at = time.monotonic()
+            for index in range(len(self._positions), len(_admin.metadata(self._connection, self._topic).partitions)):
+                self._positions[index] = consumer_pb2.FetchPartition(
+                    topic=self._topic, topic_id=self._topic_id, partition=index
+                )

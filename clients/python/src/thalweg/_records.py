@@ -1,0 +1,104 @@
+"""Records, and their conversion from and to the messages of the API."""
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from opentelemetry import trace
+from opentelemetry.context import Context
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+from .v1 import common_pb2, consumer_pb2
+
+Data = bytes | str | None
+"""A key or a value to write. Text is encoded as UTF-8. None is null, which differs from an empty value."""
+Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
+"""Headers to write. A list of pairs may repeat a name."""
+
+_PROPAGATOR = TraceContextTextMapPropagator()
+
+
+class Position(NamedTuple):
+    """The place of a written record. The offset is -1 if the broker recognised a retry but forgot its offset."""
+
+    partition: int
+    offset: int
+
+
+@dataclass(slots=True)
+class Record:
+    """A record that was read."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+    """Milliseconds since the Unix epoch."""
+    key: bytes | None
+    value: bytes | None
+    headers: tuple[tuple[str, bytes | None], ...]
+
+    def text(self) -> str:
+        """Returns the value as UTF-8 text. A null value is empty."""
+        return (self.value or b"").decode()
+
+    def json(self) -> Any:
+        """Parses the value as JSON. A null value is None."""
+        return None if self.value is None else json.loads(self.value)
+
+    def header(self, name: str) -> bytes | None:
+        """Returns the value of the last header with this name."""
+        return dict(self.headers).get(name)
+
+    def trace_context(self) -> Context:
+        """Returns the OpenTelemetry context in which the record was sent. Handlers already run in it."""
+        return _PROPAGATOR.extract({name: value.decode("latin-1") for name, value in self.headers if value})
+
+
+def to_bytes(data: Data) -> bytes | None:
+    """Encodes text, and refuses types that have no single encoding."""
+    if data is None or isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, bytearray | memoryview):
+        return bytes(data)
+    raise TypeError(f"keys, values and headers must be bytes, str or None, not {type(data).__name__}")
+
+
+def encode_headers(headers: Headers) -> list[common_pb2.Header]:
+    """Converts headers, and adds the current trace context unless they have one."""
+    encoded = []
+    if headers:
+        pairs = headers.items() if isinstance(headers, Mapping) else headers
+        encoded = [common_pb2.Header(key=name, value=to_bytes(value)) for name, value in pairs]
+    if trace.get_current_span() is not trace.INVALID_SPAN and all(header.key != "traceparent" for header in encoded):
+        carrier: dict[str, str] = {}
+        _PROPAGATOR.inject(carrier)
+        encoded += [common_pb2.Header(key=name, value=value.encode()) for name, value in carrier.items()]
+    return encoded
+
+
+def decode(data: consumer_pb2.PartitionData) -> list[Record]:
+    """Converts the records of one partition."""
+    topic, partition = data.topic, data.partition
+    return [
+        Record(
+            topic,
+            partition,
+            one.offset,
+            one.timestamp_ms,
+            one.key if one.HasField("key") else None,
+            one.value if one.HasField("value") else None,
+            tuple((h.key, h.value if h.HasField("value") else None) for h in one.headers) if one.headers else (),
+        )
+        for one in data.records.records
+    ]
+
+
+def isolation(read_uncommitted: bool) -> common_pb2.IsolationLevel:
+    """Converts the option `read_uncommitted`."""
+    return (
+        common_pb2.ISOLATION_LEVEL_READ_UNCOMMITTED if read_uncommitted else common_pb2.ISOLATION_LEVEL_READ_COMMITTED
+    )

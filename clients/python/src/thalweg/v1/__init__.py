@@ -1,0 +1,1 @@
+"""Stubs that are generated from the protos of the API."""

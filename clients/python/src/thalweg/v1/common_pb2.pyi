@@ -1,0 +1,256 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ERROR_CODE_UNSPECIFIED: _ClassVar[ErrorCode]
+    ERROR_CODE_INTERNAL: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_REQUEST: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_TOPIC: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_PARTITION: _ClassVar[ErrorCode]
+    ERROR_CODE_TOPIC_ALREADY_EXISTS: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_TOPIC_NAME: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_PARTITIONS: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_REPLICATION_FACTOR: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_CONFIG: _ClassVar[ErrorCode]
+    ERROR_CODE_CORRUPT_BATCH: _ClassVar[ErrorCode]
+    ERROR_CODE_MESSAGE_TOO_LARGE: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_TIMESTAMP: _ClassVar[ErrorCode]
+    ERROR_CODE_UNSUPPORTED_COMPRESSION: _ClassVar[ErrorCode]
+    ERROR_CODE_OFFSET_OUT_OF_RANGE: _ClassVar[ErrorCode]
+    ERROR_CODE_NOT_LEADER: _ClassVar[ErrorCode]
+    ERROR_CODE_LEADER_NOT_AVAILABLE: _ClassVar[ErrorCode]
+    ERROR_CODE_FENCED_LEADER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_LEADER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_OUT_OF_ORDER_SEQUENCE: _ClassVar[ErrorCode]
+    ERROR_CODE_DUPLICATE_SEQUENCE: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_PRODUCER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_PRODUCER_ID: _ClassVar[ErrorCode]
+    ERROR_CODE_NOT_ENOUGH_REPLICAS: _ClassVar[ErrorCode]
+    ERROR_CODE_NOT_ENOUGH_REPLICAS_AFTER_APPEND: _ClassVar[ErrorCode]
+    ERROR_CODE_REQUEST_TIMED_OUT: _ClassVar[ErrorCode]
+    ERROR_CODE_STORAGE_ERROR: _ClassVar[ErrorCode]
+    ERROR_CODE_THROTTLED: _ClassVar[ErrorCode]
+    ERROR_CODE_SHUTTING_DOWN: _ClassVar[ErrorCode]
+    ERROR_CODE_CONTROLLER_NOT_AVAILABLE: _ClassVar[ErrorCode]
+    ERROR_CODE_STALE_BROKER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_DUPLICATE_BROKER_ID: _ClassVar[ErrorCode]
+    ERROR_CODE_BROKER_NOT_REGISTERED: _ClassVar[ErrorCode]
+    ERROR_CODE_INCONSISTENT_CLUSTER_ID: _ClassVar[ErrorCode]
+    ERROR_CODE_POLICY_VIOLATION: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_PARTITION_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_UNSUPPORTED: _ClassVar[ErrorCode]
+    ERROR_CODE_OFFSET_NOT_AVAILABLE: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_BROKER: _ClassVar[ErrorCode]
+    ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_VOTERS: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_MEMBER: _ClassVar[ErrorCode]
+    ERROR_CODE_FENCED_MEMBER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_STALE_MEMBER_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_FENCED_INSTANCE: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_GROUP: _ClassVar[ErrorCode]
+    ERROR_CODE_GROUP_NOT_EMPTY: _ClassVar[ErrorCode]
+    ERROR_CODE_COORDINATOR_NOT_AVAILABLE: _ClassVar[ErrorCode]
+    ERROR_CODE_NOT_COORDINATOR: _ClassVar[ErrorCode]
+    ERROR_CODE_STALE_COORDINATOR_EPOCH: _ClassVar[ErrorCode]
+    ERROR_CODE_INCOMPATIBLE_FEATURE_LEVEL: _ClassVar[ErrorCode]
+    ERROR_CODE_UNRELEASED_INSTANCE: _ClassVar[ErrorCode]
+    ERROR_CODE_CONCURRENT_TRANSACTIONS: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_TRANSACTION_STATE: _ClassVar[ErrorCode]
+    ERROR_CODE_TRANSACTION_ABORTED: _ClassVar[ErrorCode]
+    ERROR_CODE_PRODUCER_FENCED: _ClassVar[ErrorCode]
+    ERROR_CODE_TRANSACTION_TIMED_OUT: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_TRANSACTIONAL_ID: _ClassVar[ErrorCode]
+    ERROR_CODE_UNSTABLE_OFFSETS: _ClassVar[ErrorCode]
+    ERROR_CODE_UNAUTHENTICATED: _ClassVar[ErrorCode]
+    ERROR_CODE_PERMISSION_DENIED: _ClassVar[ErrorCode]
+    ERROR_CODE_ACCESS_CHANGED: _ClassVar[ErrorCode]
+    ERROR_CODE_WRITE_INTERRUPTED: _ClassVar[ErrorCode]
+
+class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    COMPRESSION_UNSPECIFIED: _ClassVar[Compression]
+    COMPRESSION_NONE: _ClassVar[Compression]
+    COMPRESSION_GZIP: _ClassVar[Compression]
+    COMPRESSION_SNAPPY: _ClassVar[Compression]
+    COMPRESSION_LZ4: _ClassVar[Compression]
+    COMPRESSION_ZSTD: _ClassVar[Compression]
+
+class TimestampType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TIMESTAMP_TYPE_UNSPECIFIED: _ClassVar[TimestampType]
+    TIMESTAMP_TYPE_CREATE_TIME: _ClassVar[TimestampType]
+    TIMESTAMP_TYPE_LOG_APPEND_TIME: _ClassVar[TimestampType]
+
+class Routing(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ROUTING_UNSPECIFIED: _ClassVar[Routing]
+    ROUTING_ANY_BROKER: _ClassVar[Routing]
+    ROUTING_LEADER_ONLY: _ClassVar[Routing]
+
+class IsolationLevel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ISOLATION_LEVEL_UNSPECIFIED: _ClassVar[IsolationLevel]
+    ISOLATION_LEVEL_READ_UNCOMMITTED: _ClassVar[IsolationLevel]
+    ISOLATION_LEVEL_READ_COMMITTED: _ClassVar[IsolationLevel]
+ERROR_CODE_UNSPECIFIED: ErrorCode
+ERROR_CODE_INTERNAL: ErrorCode
+ERROR_CODE_INVALID_REQUEST: ErrorCode
+ERROR_CODE_UNKNOWN_TOPIC: ErrorCode
+ERROR_CODE_UNKNOWN_PARTITION: ErrorCode
+ERROR_CODE_TOPIC_ALREADY_EXISTS: ErrorCode
+ERROR_CODE_INVALID_TOPIC_NAME: ErrorCode
+ERROR_CODE_INVALID_PARTITIONS: ErrorCode
+ERROR_CODE_INVALID_REPLICATION_FACTOR: ErrorCode
+ERROR_CODE_INVALID_CONFIG: ErrorCode
+ERROR_CODE_CORRUPT_BATCH: ErrorCode
+ERROR_CODE_MESSAGE_TOO_LARGE: ErrorCode
+ERROR_CODE_INVALID_TIMESTAMP: ErrorCode
+ERROR_CODE_UNSUPPORTED_COMPRESSION: ErrorCode
+ERROR_CODE_OFFSET_OUT_OF_RANGE: ErrorCode
+ERROR_CODE_NOT_LEADER: ErrorCode
+ERROR_CODE_LEADER_NOT_AVAILABLE: ErrorCode
+ERROR_CODE_FENCED_LEADER_EPOCH: ErrorCode
+ERROR_CODE_UNKNOWN_LEADER_EPOCH: ErrorCode
+ERROR_CODE_OUT_OF_ORDER_SEQUENCE: ErrorCode
+ERROR_CODE_DUPLICATE_SEQUENCE: ErrorCode
+ERROR_CODE_INVALID_PRODUCER_EPOCH: ErrorCode
+ERROR_CODE_UNKNOWN_PRODUCER_ID: ErrorCode
+ERROR_CODE_NOT_ENOUGH_REPLICAS: ErrorCode
+ERROR_CODE_NOT_ENOUGH_REPLICAS_AFTER_APPEND: ErrorCode
+ERROR_CODE_REQUEST_TIMED_OUT: ErrorCode
+ERROR_CODE_STORAGE_ERROR: ErrorCode
+ERROR_CODE_THROTTLED: ErrorCode
+ERROR_CODE_SHUTTING_DOWN: ErrorCode
+ERROR_CODE_CONTROLLER_NOT_AVAILABLE: ErrorCode
+ERROR_CODE_STALE_BROKER_EPOCH: ErrorCode
+ERROR_CODE_DUPLICATE_BROKER_ID: ErrorCode
+ERROR_CODE_BROKER_NOT_REGISTERED: ErrorCode
+ERROR_CODE_INCONSISTENT_CLUSTER_ID: ErrorCode
+ERROR_CODE_POLICY_VIOLATION: ErrorCode
+ERROR_CODE_INVALID_PARTITION_EPOCH: ErrorCode
+ERROR_CODE_UNSUPPORTED: ErrorCode
+ERROR_CODE_OFFSET_NOT_AVAILABLE: ErrorCode
+ERROR_CODE_UNKNOWN_BROKER: ErrorCode
+ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS: ErrorCode
+ERROR_CODE_INVALID_VOTERS: ErrorCode
+ERROR_CODE_UNKNOWN_MEMBER: ErrorCode
+ERROR_CODE_FENCED_MEMBER_EPOCH: ErrorCode
+ERROR_CODE_STALE_MEMBER_EPOCH: ErrorCode
+ERROR_CODE_FENCED_INSTANCE: ErrorCode
+ERROR_CODE_UNKNOWN_GROUP: ErrorCode
+ERROR_CODE_GROUP_NOT_EMPTY: ErrorCode
+ERROR_CODE_COORDINATOR_NOT_AVAILABLE: ErrorCode
+ERROR_CODE_NOT_COORDINATOR: ErrorCode
+ERROR_CODE_STALE_COORDINATOR_EPOCH: ErrorCode
+ERROR_CODE_INCOMPATIBLE_FEATURE_LEVEL: ErrorCode
+ERROR_CODE_UNRELEASED_INSTANCE: ErrorCode
+ERROR_CODE_CONCURRENT_TRANSACTIONS: ErrorCode
+ERROR_CODE_INVALID_TRANSACTION_STATE: ErrorCode
+ERROR_CODE_TRANSACTION_ABORTED: ErrorCode
+ERROR_CODE_PRODUCER_FENCED: ErrorCode
+ERROR_CODE_TRANSACTION_TIMED_OUT: ErrorCode
+ERROR_CODE_UNKNOWN_TRANSACTIONAL_ID: ErrorCode
+ERROR_CODE_UNSTABLE_OFFSETS: ErrorCode
+ERROR_CODE_UNAUTHENTICATED: ErrorCode
+ERROR_CODE_PERMISSION_DENIED: ErrorCode
+ERROR_CODE_ACCESS_CHANGED: ErrorCode
+ERROR_CODE_WRITE_INTERRUPTED: ErrorCode
+COMPRESSION_UNSPECIFIED: Compression
+COMPRESSION_NONE: Compression
+COMPRESSION_GZIP: Compression
+COMPRESSION_SNAPPY: Compression
+COMPRESSION_LZ4: Compression
+COMPRESSION_ZSTD: Compression
+TIMESTAMP_TYPE_UNSPECIFIED: TimestampType
+TIMESTAMP_TYPE_CREATE_TIME: TimestampType
+TIMESTAMP_TYPE_LOG_APPEND_TIME: TimestampType
+ROUTING_UNSPECIFIED: Routing
+ROUTING_ANY_BROKER: Routing
+ROUTING_LEADER_ONLY: Routing
+ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel
+ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
+ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
+
+class Error(_message.Message):
+    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    FIELD_FIELD_NUMBER: _ClassVar[int]
+    RETRIABLE_FIELD_NUMBER: _ClassVar[int]
+    NOT_LEADER_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_RANGE_FIELD_NUMBER: _ClassVar[int]
+    COORDINATOR_FIELD_NUMBER: _ClassVar[int]
+    code: ErrorCode
+    message: str
+    field: str
+    retriable: bool
+    not_leader: NotLeader
+    offset_range: OffsetRange
+    coordinator: GroupCoordinator
+    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ...) -> None: ...
+
+class NotLeader(_message.Message):
+    __slots__ = ("leader_id", "endpoint", "leader_epoch")
+    LEADER_ID_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    leader_id: int
+    endpoint: str
+    leader_epoch: int
+    def __init__(self, leader_id: _Optional[int] = ..., endpoint: _Optional[str] = ..., leader_epoch: _Optional[int] = ...) -> None: ...
+
+class GroupCoordinator(_message.Message):
+    __slots__ = ("coordinator_id", "endpoint")
+    COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    coordinator_id: int
+    endpoint: str
+    def __init__(self, coordinator_id: _Optional[int] = ..., endpoint: _Optional[str] = ...) -> None: ...
+
+class OffsetRange(_message.Message):
+    __slots__ = ("requested", "log_start_offset", "high_watermark", "parted_at")
+    REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    PARTED_AT_FIELD_NUMBER: _ClassVar[int]
+    requested: int
+    log_start_offset: int
+    high_watermark: int
+    parted_at: int
+    def __init__(self, requested: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., parted_at: _Optional[int] = ...) -> None: ...
+
+class Header(_message.Message):
+    __slots__ = ("key", "value")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    value: bytes
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+
+class Record(_message.Message):
+    __slots__ = ("key", "value", "headers", "timestamp_ms", "offset", "timestamp_type")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_TYPE_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    value: bytes
+    headers: _containers.RepeatedCompositeFieldContainer[Header]
+    timestamp_ms: int
+    offset: int
+    timestamp_type: TimestampType
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., timestamp_ms: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_type: _Optional[_Union[TimestampType, str]] = ...) -> None: ...
+
+class RecordSet(_message.Message):
+    __slots__ = ("records",)
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[Record]
+    def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ...) -> None: ...

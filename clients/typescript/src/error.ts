@@ -1,0 +1,67 @@
+import { type ServiceError, status } from "@grpc/grpc-js";
+import { ErrorCode, type Error as ErrorField } from "./gen/thalweg/v1/common_pb.js";
+
+/** A failure that a server reported, or one of the client. */
+export class ThalwegError extends Error {
+  override readonly name = "ThalwegError";
+  /**
+   * A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
+   * HANDLER_FAILED, JOB_TIMED_OUT and CLOSED.
+   */
+  readonly code: string;
+  /** Whether the same operation may succeed later. The client has already retried until its time limit. */
+  retriable: boolean;
+  /** Whether a write or a commit may have happened. Repeating it can then write records twice. */
+  maybeWritten: boolean;
+
+  constructor(code: string, text: string, more: { retriable?: boolean; maybeWritten?: boolean; cause?: unknown } = {}) {
+    super(`${code}: ${text}`, "cause" in more ? { cause: more.cause } : undefined);
+    this.code = code;
+    this.retriable = more.retriable ?? false;
+    this.maybeWritten = more.maybeWritten ?? false;
+  }
+}
+
+/** The codes of a member that has lost its place in the group, or a partition. */
+export const NOT_A_MEMBER = ["UNKNOWN_MEMBER", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"];
+
+/** Whether the error has one of the codes. */
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof ThalwegError && codes.includes(error.code);
+}
+
+/** Whether the operation may succeed later. */
+export function isRetriable(error: unknown): boolean {
+  return error instanceof ThalwegError && error.retriable;
+}
+
+/** Converts anything that was thrown. Other errors come from arguments that cannot be encoded. */
+export function asThalwegError(error: unknown): ThalwegError {
+  return error instanceof ThalwegError ? error : new ThalwegError("INVALID_REQUEST", String(error), { cause: error });
+}
+
+/** Converts a failed call. A status without a code of Thalweg comes from the network or from a proxy. */
+export function fromStatus(failure: ServiceError, address: string): ThalwegError {
+  const trailer = (name: string): string => failure.metadata?.get(`thalweg-${name}`).join("") ?? "";
+  const code = trailer("error-code");
+  if (code) {
+    const flags = { retriable: trailer("retriable") === "true", maybeWritten: trailer("maybe-written") === "true" };
+    return new ThalwegError(code, failure.details, flags);
+  }
+  const text = `${address}: ${status[failure.code]}: ${failure.details}`;
+  return new ThalwegError("CONNECTION_FAILED", text, { retriable: true, maybeWritten: true });
+}
+
+/** Converts an error that is a field of an answer. */
+export function fromField(error: ErrorField): ThalwegError {
+  return new ThalwegError(ErrorCode[error.code] ?? String(error.code), error.message, { retriable: error.retriable });
+}
+
+/** Refuses misspelled options, which only the compiler of TypeScript would notice. */
+export function checkNames<T extends object>(options: T, ...known: (keyof T & string)[]): void {
+  for (const name in options) {
+    if (!(known as string[]).includes(name)) {
+      throw new TypeError(`unknown option "${name}"; the options are: ${known.join(", ")}`);
+    }
+  }
+}

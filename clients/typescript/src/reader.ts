@@ -1,0 +1,162 @@
+import { create } from "@bufbuild/protobuf";
+import { METADATA_AGE_MS, metadata } from "./admin.js";
+import type { Connection } from "./connection.js";
+import { asThalwegError, checkNames, fromField, ThalwegError } from "./error.js";
+import {
+  ConsumerService,
+  type FetchPartition,
+  FetchPartitionSchema,
+  OffsetSpec,
+} from "./gen/thalweg/v1/consumer_pb.js";
+import { skipped } from "./member.js";
+import { type ConsumerRecord, decode, isolation } from "./record.js";
+import { sleep } from "./waiting.js";
+
+const RETRY_PAUSE_MS = 200;
+
+/** Options for reading without a group. */
+export interface ReadOptions {
+  /** Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest. */
+  start?: "earliest" | "latest" | number | Date;
+  /** The partitions to read. Default: all, including those that are added later. */
+  partitions?: readonly number[];
+  /** Whether to stop at the end that the topic has when reading begins. Default: wait for new records. */
+  untilEnd?: boolean;
+  /** Whether to get the records of open and aborted transactions too. Default false. */
+  readUncommitted?: boolean;
+  /** Ends the loop without an error. */
+  signal?: AbortSignal;
+}
+
+/** Reads partitions with long polls. */
+export class Reader {
+  readonly #connection: Connection;
+  readonly #topic: string;
+  readonly #options: ReadOptions;
+  readonly #positions = new Map<number, FetchPartition>();
+  #topicId: Uint8Array = new Uint8Array();
+  #ends = new Map<number, bigint>();
+  #failingSince = new Map<number, number>();
+  #lookedUpAt = performance.now();
+
+  constructor(connection: Connection, topic: string, options: ReadOptions) {
+    checkNames(options, "start", "partitions", "untilEnd", "readUncommitted", "signal");
+    this.#connection = connection;
+    this.#topic = topic;
+    this.#options = options;
+  }
+
+  /** Yields the records. */
+  async *records(): AsyncGenerator<ConsumerRecord, void> {
+    const { signal } = this.#options;
+    await this.#begin();
+    while (!signal?.aborted) {
+      await this.#addNewPartitions();
+      const positions = [...this.#positions.values()].filter((one) => this.#isWanted(one.partition, one.offset));
+      if (positions.length === 0) return;
+      for (const record of await this.#poll(positions)) {
+        if (signal?.aborted) return;
+        if (this.#isWanted(record.partition, record.offset)) yield record;
+      }
+    }
+  }
+
+  #isWanted(partition: number, offset: number | bigint): boolean {
+    return !this.#options.untilEnd || offset < (this.#ends.get(partition) ?? 0);
+  }
+
+  async #begin(): Promise<void> {
+    const known = await metadata(this.#connection, this.#topic);
+    const { start = "earliest", partitions = known.partitions.map((one) => one.partition), untilEnd } = this.#options;
+    if (start !== "earliest" && start !== "latest" && !Number.isInteger(start) && !(start instanceof Date)) {
+      throw new TypeError('start must be "earliest", "latest", an offset or a Date');
+    }
+    this.#topicId = Buffer.from(known.topicId, "hex");
+    this.#ends = await this.#offsets(partitions, OffsetSpec.LATEST);
+    const firsts = await (start instanceof Date
+      ? this.#offsets(partitions, OffsetSpec.TIMESTAMP, BigInt(start.getTime()))
+      : this.#offsets(partitions, OffsetSpec.EARLIEST));
+    for (const [partition, end] of this.#ends) {
+      const first = firsts.get(partition) ?? -1n;
+      if (typeof start === "number" && (start < first || (untilEnd && start > end))) {
+        const text = `${this.#topic}-${partition} can be read from offset ${first} to ${end}`;
+        throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
+      }
+      this.#add(partition, typeof start === "number" ? BigInt(start) : start === "latest" || first < 0 ? end : first);
+    }
+  }
+
+  #add(partition: number, offset: bigint): void {
+    const position = create(FetchPartitionSchema, { topic: this.#topic, topicId: this.#topicId, partition, offset });
+    this.#positions.set(partition, position);
+  }
+
+  async #offsets(indexes: readonly number[], spec: OffsetSpec, timestampMs = 0n): Promise<Map<number, bigint>> {
+    const partitions = indexes.map((partition) => ({
+      topic: this.#topic,
+      topicId: this.#topicId,
+      partition,
+      spec,
+      timestampMs,
+    }));
+    const request = { partitions, isolationLevel: isolation(this.#options.readUncommitted) };
+    for (const deadline = performance.now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
+      const { results } = await this.#connection.call(ConsumerService.method.listOffsets, request);
+      const error = results.find((result) => result.error)?.error;
+      if (!error) return new Map(results.map((result) => [result.partition, result.offset]));
+      if (!error.retriable || performance.now() > deadline) throw fromField(error);
+    }
+  }
+
+  /** Returns the next records, or none after a second. */
+  async #poll(partitions: FetchPartition[]): Promise<ConsumerRecord[]> {
+    const request = { partitions, maxWaitMs: 1000, isolationLevel: isolation(this.#options.readUncommitted) };
+    const answer = await this.#connection.call(ConsumerService.method.fetch, request).catch((thrown) => {
+      const error = asThalwegError(thrown);
+      if (!partitions[0] || partitions.length > 1 || error.retriable) throw error;
+      return this.#recover(partitions[0], error);
+    });
+    const answered = answer?.partitions ?? [];
+    for (const data of answered) {
+      const position = this.#positions.get(data.partition) as FetchPartition;
+      if (data.error) {
+        await this.#recover(position, fromField(data.error));
+        continue;
+      }
+      position.offset = data.nextOffset;
+      position.lastLeaderEpoch = data.lastLeaderEpoch ?? position.lastLeaderEpoch;
+      // The next answer serves the other partitions first.
+      this.#positions.delete(data.partition);
+      this.#positions.set(data.partition, position);
+    }
+    const failing = new Set(answered.filter((data) => data.error).map((data) => data.partition));
+    this.#failingSince = new Map([...this.#failingSince].filter(([partition]) => failing.has(partition)));
+    const records = answered.flatMap(decode);
+    if (failing.size > 0 && records.length === 0) await sleep(RETRY_PAUSE_MS);
+    return records;
+  }
+
+  /** Continues after deleted records, and after passing errors. Throws all other errors. */
+  async #recover(position: FetchPartition, error: ThalwegError): Promise<undefined> {
+    const { partition, offset } = position;
+    if (error.code === "OFFSET_OUT_OF_RANGE") {
+      const first = (await this.#offsets([partition], OffsetSpec.EARLIEST)).get(partition) ?? 0n;
+      if (offset < first) {
+        this.#connection.log.warn(skipped(this.#topic, partition, offset, first));
+        this.#add(partition, first);
+        return;
+      }
+    }
+    const since = this.#failingSince.get(partition) ?? performance.now();
+    this.#failingSince.set(partition, since);
+    if (!error.retriable || performance.now() - since > this.#connection.timeoutMs) throw error;
+  }
+
+  async #addNewPartitions(): Promise<void> {
+    if (this.#options.partitions || this.#options.untilEnd || performance.now() - this.#lookedUpAt < METADATA_AGE_MS)
+      return;
+    this.#lookedUpAt = performance.now();
+    const count = (await metadata(this.#connection, this.#topic)).partitions.length;
+    while (this.#positions.size < count) this.#add(this.#positions.size, 0n);
+  }
+}

@@ -1,0 +1,130 @@
+import { type Context, context, createTraceState, isSpanContextValid, trace } from "@opentelemetry/api";
+import { checkNames } from "./error.js";
+import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
+import type { PartitionData } from "./gen/thalweg/v1/consumer_pb.js";
+
+/** A key or a value to write. Text is encoded as UTF-8. `null` differs from an empty value. */
+export type Data = Uint8Array | string | null;
+
+/** The name and the value of a header. */
+export type Header<Value = Buffer | null> = readonly [name: string, value: Value];
+
+/** A record to write. */
+export interface Message {
+  value: Data;
+  /** Messages with the same key go to the same partition. */
+  key?: Data;
+  /** A list may repeat a name. */
+  headers?: Record<string, Data> | Iterable<Header<Data>>;
+  /** Replaces the choice by the key. */
+  partition?: number;
+  /** Milliseconds since the Unix epoch. Default: the time at which the broker gets the message. */
+  timestampMs?: number;
+}
+
+/** The place of a written record. The offset is -1 if the broker recognised a retry but forgot its offset. */
+export interface Position {
+  partition: number;
+  offset: number;
+}
+
+/** A record that was read. */
+export class ConsumerRecord {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  /** Milliseconds since the Unix epoch. */
+  readonly timestampMs: number;
+  readonly key: Buffer | null;
+  readonly value: Buffer | null;
+  readonly headers: readonly Header[];
+
+  constructor(topic: string, partition: number, record: WireRecord) {
+    this.topic = topic;
+    this.partition = partition;
+    this.offset = Number(record.offset);
+    this.timestampMs = Number(record.timestampMs);
+    this.key = asBuffer(record.key);
+    this.value = asBuffer(record.value);
+    this.headers = record.headers.map((header) => [header.key, asBuffer(header.value)]);
+  }
+
+  /** Returns the value as UTF-8 text. A null value is empty. */
+  text(): string {
+    return this.value?.toString() ?? "";
+  }
+
+  /** Parses the value as JSON. A null value is null. */
+  json(): unknown {
+    return this.value && JSON.parse(this.text());
+  }
+
+  /** Returns the value of the last header with this name. */
+  header(name: string): Buffer | null | undefined {
+    return this.headers.findLast((header) => header[0] === name)?.[1];
+  }
+
+  /** Returns the OpenTelemetry context in which the record was sent. Handlers already run in it. */
+  traceContext(): Context {
+    const parent = this.header("traceparent")?.toString();
+    const [, traceId, spanId, flags] =
+      parent?.match(/^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/) ?? [];
+    if (!traceId || !spanId || !flags) return context.active();
+    const traceState = createTraceState(this.header("tracestate")?.toString());
+    const span = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
+    return trace.setSpanContext(context.active(), span);
+  }
+}
+
+function asBuffer(bytes: Uint8Array | undefined): Buffer | null {
+  if (!bytes) return null;
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/** Converts the records of one partition. */
+export function decode({ topic, partition, data }: PartitionData): ConsumerRecord[] {
+  return data.case === "records" ? data.value.records.map((one) => new ConsumerRecord(topic, partition, one)) : [];
+}
+
+/** Copies a message, so that the caller may reuse its buffers. Adds the current trace context unless it has one. */
+export function encode(message: Message): WireRecord {
+  if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
+  checkNames(message, "value", "key", "headers", "partition", "timestampMs");
+  const given = message.headers ?? [];
+  const headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
+  const span = trace.getSpanContext(context.active());
+  if (span && isSpanContextValid(span) && !headers.some(([name]) => name === "traceparent")) {
+    headers.push(["traceparent", `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`]);
+    const state = span.traceState?.serialize();
+    if (state) headers.push(["tracestate", state]);
+  }
+  return {
+    $typeName: "thalweg.v1.Record",
+    key: copy(message.key),
+    value: copy(message.value),
+    headers: headers.map(([key, value]) => ({ $typeName: "thalweg.v1.Header", key: String(key), value: copy(value) })),
+    timestampMs: message.timestampMs === undefined ? undefined : BigInt.asIntN(64, BigInt(message.timestampMs)),
+    offset: 0n,
+    timestampType: 0,
+  };
+}
+
+function copy(data: Data | undefined): Buffer | undefined {
+  if (data === null || data === undefined) return undefined;
+  if (typeof data === "string" || data instanceof Uint8Array) return Buffer.from(data);
+  throw new TypeError(
+    `keys, values and headers must be strings, bytes or null, not ${typeof data}; use JSON.stringify`,
+  );
+}
+
+/** Returns the bytes of the key, the value and the headers. */
+export function dataBytes(record: WireRecord): number {
+  let size = (record.key?.length ?? 0) + (record.value?.length ?? 0);
+  for (const { key, value } of record.headers) size += Buffer.byteLength(key) + (value?.length ?? 0);
+  return size;
+}
+
+/** Converts the option `readUncommitted`. */
+export function isolation(readUncommitted: boolean | undefined): IsolationLevel {
+  return readUncommitted ? IsolationLevel.READ_UNCOMMITTED : IsolationLevel.READ_COMMITTED;
+}
