@@ -39,8 +39,9 @@ wait_for() {
 
 # The partitions that a consumer has now, by what it said.
 partitions_of() {
-    awk '{ gsub(":", ""); for (i = 2; i <= NF; i++) if ($1 == "assigned") has[$i] = 1; else if ($1 == "revoked" || $1 == "lost") delete has[$i] }
-         END { for (p in has) print p }' "$out/$1.log" | sed 's/.*-//' | sort -n | tr '\n' ' '
+    grep -oE "assigned|revoked|lost|$topic-[0-9]+" "$out/$1.log" |
+        awk '!/-/ { event = $1; next } event == "assigned" { has[$1] = 1; next } { delete has[$1] } END { for (p in has) print p }' |
+        sed 's/.*-//' | sort -n | tr '\n' ' '
 }
 everyone_has_partitions() {
     local all=""

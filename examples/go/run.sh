@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates the stubs from proto/, compiles and runs an example: ./run.sh [HOST:PORT] [produce|consume] [ARGS]
-# ./run.sh --build generates and compiles only. Nothing but Go is needed.
+# Compiles and runs an example: ./run.sh [HOST:PORT] [produce|consume|stubs/consume] [ARGS]
+# ./run.sh --build only compiles, and generates the stubs for the program in stubs/. Nothing but Go is needed.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
 cd "$folder"
@@ -11,6 +11,7 @@ if [ ! -d gen ] || [ -n "$(find ../../proto/thalweg/v1 tools go.sum -newer gen)"
     touch gen
 fi
 go build -o bin/ ./produce ./consume
+go build -o bin/stubs/ ./stubs/consume
 [ "${1:-}" != --build ] || exit 0
 
 endpoint=127.0.0.1:9292

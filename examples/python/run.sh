@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Generates the stubs from proto/ and runs an example: ./run.sh [HOST:PORT] [publish_and_read|produce|consume|poll|exactly_once] [ARGS]
-# ./run.sh --build generates only.
+# Runs an example: ./run.sh [HOST:PORT] [publish_and_read|produce|consume|exactly_once|stubs/PROGRAM] [ARGS]
+# ./run.sh --build only installs the dependencies, and generates the stubs for the programs in stubs/.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
 cd "$folder"
@@ -23,4 +23,9 @@ case ${1:-} in *:*) endpoint=$1 && shift ;; esac
 program=${1:-publish_and_read}
 shift || true
 cd "$OLDPWD" # relative paths, such as that of THALWEG_TOKEN_FILE, begin where the caller is
-PYTHONPATH=$folder/gen exec "$folder/.venv/bin/python" "$folder/$program.py" "$endpoint" "$@"
+[ -e "$folder/$program.py" ] || program=stubs/$program
+case $program in
+stubs/*) export PYTHONPATH=$folder/gen ;;
+*) export PYTHONPATH=$folder/../../clients/python/src ;;
+esac
+exec "$folder/.venv/bin/python" "$folder/$program.py" "$endpoint" "$@"

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 /// Directories with downloaded or generated files, at any depth.
-const SKIPPED: &[&str] = &["target", "node_modules", "__pycache__", "gen", "thalweg-data"];
+const SKIPPED: &[&str] = &["target", "node_modules", "__pycache__", "gen", "dist", "thalweg-data"];
 /// Other paths that `.gitignore` lists, by their beginning.
 const SKIPPED_PATHS: &[&str] = &["bench-", "fuzz/corpus", "fuzz/artifacts", "examples/go/bin"];
 /// The only directories with a leading dot that belong to the repository.

@@ -53,7 +53,7 @@ fn results_count_once_with_unary_calls_from_python() {
     survive_kills(|cluster| {
         let mut command = Command::new(folder.join(".venv/bin/python"));
         command
-            .arg("exactly_once.py")
+            .arg("stubs/exactly_once.py")
             .arg(cluster.endpoint(1))
             .args(["--name", "billing", "--topic", SOURCE, "--to"]);
         command.args(RESULTS).args(["--partitions", &PARTITIONS.to_string()]);

@@ -7,13 +7,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { connect } from "./connect.js";
-import { GroupService, OffsetReset } from "./gen/thalweg/v1/group_pb.js";
+import { GroupService, OffsetReset } from "../gen/thalweg/v1/group_pb.js";
 
 /**
  * @import { MessageInitShape } from "@bufbuild/protobuf"
  * @import { Client } from "@connectrpc/connect"
- * @import { PartitionData } from "./gen/thalweg/v1/consumer_pb.js"
- * @import * as group from "./gen/thalweg/v1/group_pb.js"
+ * @import { PartitionData } from "../gen/thalweg/v1/consumer_pb.js"
+ * @import * as group from "../gen/thalweg/v1/group_pb.js"
  * @typedef {MessageInitShape<typeof group.SubscribeRequestSchema>} SubscribeRequest
  */
 
