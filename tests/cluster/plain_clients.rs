@@ -1,6 +1,7 @@
 //! What the servers do for clients that have only generated stubs, or only one address.
 
 use crate::harness::{Api, Cluster, Dev, RunningCommand, Setup, free_ports, records, refused, within};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -273,6 +274,24 @@ fn a_change_of_the_leader_gives_no_final_status() {
             assert_eq!(api.values("once", partition).await, numbers);
         }
     });
+}
+
+#[test]
+fn an_advertised_address_with_a_proxy_and_no_broker_counts_as_closed() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let proxy = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    let dev = Dev::start_with_variables(vec![("THALWEG_ADVERTISE", proxy.local_addr().unwrap().to_string())]);
+    let unavailable =
+        hyper::service::service_fn(|_| async { http::Response::builder().status(503).body(String::new()) });
+    runtime.spawn(async move {
+        while let Ok((connection, _)) = proxy.accept().await {
+            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(server.serve_connection(TokioIo::new(connection), unavailable));
+        }
+    });
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    dev.cli(&["produce", "t"]).input("x\n").run().ok();
+    assert_eq!(dev.cli(&["consume", "t", "--from-beginning", "--until-end"]).run().ok().text(), "x\n");
 }
 
 #[test]

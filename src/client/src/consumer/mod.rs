@@ -19,6 +19,7 @@ mod fill;
 mod heartbeats;
 mod hooks;
 mod manual_assignment;
+mod missing_topics;
 mod offset_committer;
 mod rebalance;
 mod received;
@@ -298,6 +299,13 @@ impl Consumer {
                 self.reader.set_group_managed(true);
                 self.mode = Mode::Subscribed(self.join(subscription.clone()));
             }
+        }
+        if let Mode::Subscribed(member) = &self.mode {
+            missing_topics::warn_later(
+                self.client.clone(),
+                subscription.topics.clone(),
+                member.commands.downgrade(),
+            );
         }
         self.subscription = Some(subscription);
         Ok(())

@@ -208,7 +208,11 @@ impl tower::Service<Request<Body>> for BrokerChannel {
             return call;
         }
         let reach = Arc::clone(&self.reach);
-        Either::Right(Box::pin(call.inspect(move |answer| reach.note(answer.is_ok()))))
+        // A broker's HTTP status is always 200. A proxy without a broker behind it sends another one.
+        let note = move |answer: &Result<Response<Body>, _>| {
+            reach.note(answer.as_ref().is_ok_and(|answer| answer.status().is_success()));
+        };
+        Either::Right(Box::pin(call.inspect(note)))
     }
 }
 
