@@ -12,10 +12,18 @@ enum When {
     WithInput(InputFormat),
     /// With both `--null-value` and `--key`.
     WithOneTombstone,
+    /// The other flag has the value `off`.
+    Off(&'static str),
+    /// The flag is one of all commands, but a server does not use it.
+    InServer,
 }
 
-/// A command, one of its flags, and when that flag has no effect.
-const RULES: [(&str, &str, When); 8] = [
+/// The commands that run a server, and those that run a broker.
+const SERVERS: &str = "dev broker controller coordinator";
+const BROKERS: &str = "dev broker";
+
+/// Commands, one of their flags, and when that flag has no effect.
+const RULES: &[(&str, &str, When)] = &[
     ("produce", "transaction_timeout_ms", When::Without("transactional_id")),
     ("produce", "key_separator", When::WithInput(InputFormat::Json)),
     ("produce", "keep_partitions", When::WithInput(InputFormat::Lines)),
@@ -24,11 +32,29 @@ const RULES: [(&str, &str, When); 8] = [
     ("consume", "session_timeout_ms", When::Without("group")),
     ("consume", "max_poll_interval_ms", When::Without("group")),
     ("consume", "output", When::With("format")),
+    (SERVERS, "metrics_tls", When::Without("metrics_listen")),
+    (SERVERS, "tls_server_names", When::Off("tls")),
+    (SERVERS, "bootstrap", When::InServer),
+    (SERVERS, "token_file", When::InServer),
+    (SERVERS, "profile", When::InServer),
+    (BROKERS, "admin_token_file", When::Off("access_control")),
+    (BROKERS, "super_users", When::Off("access_control")),
+    (BROKERS, "oidc_issuer", When::Off("access_control")),
+    (BROKERS, "oidc_providers", When::Off("access_control")),
+    (BROKERS, "oidc_audience", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_principal_claim", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_groups_claim", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_discovery_url", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_keys_file", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_ca_file", When::Without("oidc_issuer")),
+    (BROKERS, "oidc_token_file", When::Without("oidc_issuer")),
 ];
 
 /// One sentence for each flag on the command line that has no effect.
 pub fn warnings(matches: &ArgMatches) -> Vec<String> {
-    let Some((name, matches)) = matches.subcommand() else { return Vec::new() };
+    // `broker list` and the like are no servers.
+    let command = matches.subcommand().filter(|(_, matches)| matches.subcommand().is_none());
+    let Some((name, matches)) = command else { return Vec::new() };
     let flag = |id: &str| format!("--{}", id.replace('_', "-"));
     // A key separator implies plain lines.
     let input = || {
@@ -37,8 +63,9 @@ pub fn warnings(matches: &ArgMatches) -> Vec<String> {
             .copied()
             .or(matches.contains_id("key_separator").then_some(InputFormat::Lines))
     };
-    let given = RULES.iter().filter(|(command, id, _)| {
-        *command == name && matches.value_source(id) == Some(ValueSource::CommandLine)
+    let given = RULES.iter().filter(|(commands, id, _)| {
+        commands.split(' ').any(|command| command == name)
+            && matches.value_source(id) == Some(ValueSource::CommandLine)
     });
     let warning = |(_, id, when): &(&str, &str, When)| {
         let when = match *when {
@@ -53,6 +80,12 @@ pub fn warnings(matches: &ArgMatches) -> Vec<String> {
             When::WithOneTombstone if matches.get_flag("null_value") && matches.contains_id("key") => {
                 return Some("no file is read with both --null-value and --key".to_owned());
             }
+            When::Off(other)
+                if matches.get_raw(other).is_some_and(|mut values| values.all(|value| value == "off")) =>
+            {
+                format!("with {} off", flag(other))
+            }
+            When::InServer => "in a server".to_owned(),
             _ => return None,
         };
         Some(format!("{} has no effect {when}", flag(id)))
@@ -89,10 +122,27 @@ mod tests {
             ("consume t --session-timeout-ms 5", "--session-timeout-ms has no effect without --group"),
             ("consume t --max-poll-interval-ms 5", "--max-poll-interval-ms has no effect without --group"),
             ("consume t --output json --format %s", "--output has no effect with --format"),
+            ("dev --metrics-tls required", "--metrics-tls has no effect without --metrics-listen"),
+            ("dev --tls-server-names a", "--tls-server-names has no effect with --tls off"),
+            ("dev --bootstrap a:1", "--bootstrap has no effect in a server"),
+            ("--token-file t dev", "--token-file has no effect in a server"),
+            ("dev --profile p", "--profile has no effect in a server"),
+            ("dev --admin-token-file t", "--admin-token-file has no effect with --access-control off"),
+            ("dev --oidc-keys-file k", "--oidc-keys-file has no effect without --oidc-issuer"),
         ] {
             assert_eq!(warnings(line), [warning]);
         }
-        for line in ["produce t", "consume t", "consume t --group g --commit-interval-ms 5", "topic list"] {
+        for line in [
+            "produce t",
+            "consume t",
+            "consume t --group g --commit-interval-ms 5",
+            "topic list",
+            "broker list --bootstrap a:1",
+            "dev --access-control required --admin-token-file t",
+            "broker --node-id 1 --controllers a:1 --data-dir d",
+            "controller --node-id 1 --data-dir d --voters 1@a:1",
+            "coordinator --node-id 1 --controllers a:1",
+        ] {
             assert!(warnings(line).is_empty(), "{line}");
         }
     }

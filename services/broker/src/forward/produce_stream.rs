@@ -15,6 +15,7 @@ use super::produce::is_local;
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
+use crate::grpc::ignored;
 use crate::message_stream::MessageStream;
 use crate::node::Node;
 use crate::produce::fence::Writer;
@@ -51,7 +52,7 @@ pub fn serve(
             first = inbound.next() => first,
         };
         let any = matches!(&first, Some(Ok(request)) if is_any(request));
-        let inbound = stream::iter(first).chain(inbound).boxed();
+        let inbound = stream::iter(first).chain(inbound).inspect(warn_once(any)).boxed();
         if any {
             let state = Forwarding::new(node, access, inbound);
             Either::Right(stream::unfold(state, |mut state| async move {
@@ -64,6 +65,21 @@ pub fn serve(
         }
     };
     opened.chain(choosing.flatten_stream()).boxed()
+}
+
+/// Logs the first field of a stream's requests that has no effect. The headers of the answer have left by then.
+fn warn_once(is_any_broker: bool) -> impl FnMut(&Result<v1::ProduceStreamRequest, Status>) {
+    let mut has_warned = false;
+    move |request| {
+        let produce =
+            request.as_ref().ok().and_then(|request| request.produce.as_ref()).filter(|_| !has_warned);
+        for warning in
+            produce.into_iter().flat_map(|produce| ignored::produce_on_stream(produce, is_any_broker))
+        {
+            has_warned = true;
+            tracing::warn!("in a request of ProduceStream, {warning}");
+        }
+    }
 }
 
 /// Whether any broker may serve the request. A commit names no routing, so the default applies.

@@ -31,6 +31,14 @@ pub fn produce(request: &v1::ProduceRequest) -> Warnings {
     ignored([(is_batch && request.compression != 0, "compression", "with record_batch")])
 }
 
+/// `is_any_broker` is the routing of the stream, which its first request has chosen.
+pub fn produce_on_stream(request: &v1::ProduceRequest, is_any_broker: bool) -> Warnings {
+    let other = if is_any_broker { v1::Routing::LeaderOnly } else { v1::Routing::AnyBroker };
+    let mut warnings = produce(request);
+    warnings.extend(ignored([(request.routing() == other, "routing", "after the first request")]));
+    warnings
+}
+
 pub fn init_producer(request: &v1::InitProducerRequest) -> Warnings {
     let has_epoch = request.producer_epoch.is_some_and(|epoch| epoch > 0);
     ignored([(has_epoch && request.producer_id.is_none(), "producer_epoch", "without producer_id")])
@@ -116,6 +124,9 @@ mod tests {
         let position = v1::ListOffsetsPartition { topic: "t".into(), timestamp_ms: 5, ..Default::default() };
         let to = Some(v1::reset_offsets_request::To::Position(position));
         assert_eq!(reset_offsets(&v1::ResetOffsetsRequest { to, ..Default::default() }).len(), 2);
+        let direct = v1::ProduceRequest { routing: v1::Routing::LeaderOnly.into(), ..Default::default() };
+        assert_eq!(produce_on_stream(&direct, true), ["routing has no effect after the first request"]);
+        assert!(produce_on_stream(&direct, false).is_empty());
         assert!(commit_offsets(&v1::CommitOffsetsRequest::default()).is_empty());
     }
 }

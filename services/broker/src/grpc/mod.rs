@@ -10,7 +10,7 @@ mod group;
 mod group_log;
 mod guarded;
 mod half_received;
-mod ignored;
+pub(crate) mod ignored;
 mod login;
 mod messages;
 mod method_override;
