@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,7 +54,10 @@ type Client struct {
 	token       func(context.Context) (string, error)
 	timeout     time.Duration
 	log         *slog.Logger
-	// Ends with Close.
+	isClosed    atomic.Bool
+	// The senders of producers that need a flush, as keys.
+	unflushed sync.Map
+	// Ends when Close has flushed.
 	ctx    context.Context
 	cancel context.CancelFunc
 }
@@ -95,13 +99,20 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	return c, nil
 }
 
-// Close ends all calls. Records that are still in the buffer of a producer fail, so flush it first.
+// Close flushes all producers, and then ends all calls. It returns and logs the failures of the flushes. Stop the
+// consumers first, so that they can commit.
 func (c *Client) Close() error {
-	if c.ctx.Err() != nil {
+	if c.isClosed.Swap(true) {
 		return nil
 	}
-	c.cancel()
 	var errs []error
+	for s := range c.unflushed.Range {
+		if err := s.(*sender).flush(c.ctx); err != nil {
+			c.log.Error("thalweg: records were not written", "error", err)
+			errs = append(errs, err)
+		}
+	}
+	c.cancel()
 	for _, connection := range c.connections {
 		errs = append(errs, connection.Close())
 	}
@@ -172,6 +183,9 @@ func (c *Client) attempt(ctx context.Context, timeout time.Duration, method stri
 	var trailers metadata.MD
 	at := c.current.Load()
 	if status := c.connections[at].Invoke(ctx, method, request, response, grpc.Trailer(&trailers)); status != nil {
+		if errors.Is(ctx.Err(), context.Canceled) && c.ctx.Err() == nil {
+			return &Error{Code: "CLOSED", Message: "the context was cancelled", MaybeWritten: true, cause: ctx.Err()}
+		}
 		return c.failed(at, status, trailers)
 	}
 	return nil

@@ -19,6 +19,8 @@ const (
 	transactionRecords = 500
 	// A transaction takes no further record after this time.
 	transactionTime = time.Second
+	// After so many transactions in a row have timed out, the next one would too.
+	maxTimeouts = 3
 )
 
 // ConsumerOptions are the options of a member of a group. Zero values mean the defaults.
@@ -118,8 +120,12 @@ func (c *Consumer) Run(ctx context.Context, handler func(context.Context, *Recor
 	if r.options.Concurrency < 0 || r.options.Attempts < 0 {
 		return &Error{Code: "INVALID_REQUEST", Message: "Concurrency and Attempts must not be negative"}
 	}
+	if slices.Contains(c.topics, r.options.DeadLetter) {
+		return &Error{Code: "INVALID_REQUEST", Message: "the consumer reads its dead-letter topic, so a failed record would come back for ever"}
+	}
 	if r.options.DeadLetter != "" {
 		if err := r.deadLetters.lookUp(ctx, r.options.DeadLetter); err != nil {
+			err.Message = "the dead-letter topic: " + err.Message
 			return unlessStopped(ctx, err)
 		}
 	}
@@ -216,9 +222,16 @@ func (c *Consumer) Transform(ctx context.Context, producer *TransactionalProduce
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	go func() {
+		timeouts := 0
 		for j := s.next(nil, transactionRecords); j != nil; j = s.next(j, transactionRecords) {
 			err := transformJob(ctx, s, j, producer, handler)
-			if failure, ok := errors.AsType[*Error](err); ok && failure.Retriable {
+			failure, _ := errors.AsType[*Error](err)
+			if failure.is("TRANSACTION_TIMED_OUT") {
+				timeouts++
+			} else if err == nil {
+				timeouts = 0
+			}
+			if failure != nil && failure.Retriable && timeouts < maxTimeouts {
 				s.member.log.Warn("thalweg: a transaction has failed; continuing at the committed offsets", "error", err)
 				s.rewind(j)
 			} else if err != nil {

@@ -21,8 +21,7 @@ type Producer struct {
 	topic  string
 }
 
-// Producer returns a producer for the topic. Keep it for many records, and flush it before the client is closed. The
-// options may be nil.
+// Producer returns a producer for the topic. Keep it for many records. The options may be nil.
 func (c *Client) Producer(topic string, options *ProducerOptions) *Producer {
 	return &Producer{newSender(c, orZero(options), ""), topic}
 }
@@ -33,7 +32,8 @@ func (p *Producer) Send(ctx context.Context, message Message) (Delivery, error) 
 	return p.sender.send(ctx, p.topic, &message)
 }
 
-// Flush waits for all earlier messages. It returns the first failure that no [Delivery.Wait] or Flush has returned.
+// Flush waits for all earlier messages. It returns the first failure that no [Delivery.Wait] or earlier Flush has returned.
+// So goroutines that share a producer use Wait.
 func (p *Producer) Flush(ctx context.Context) error {
 	return p.sender.flush(ctx)
 }
@@ -53,7 +53,7 @@ func (d Delivery) Wait(ctx context.Context) (Position, error) {
 	}
 	outcome := d.batch.outcomes[d.index]
 	if outcome.err != nil {
-		d.batch.sender.forgetFailure(outcome.err)
+		d.batch.sender.forgetFailure(d.batch, d.index)
 		return Position{}, outcome.err
 	}
 	return Position{d.batch.partition, outcome.offset}, nil

@@ -104,7 +104,7 @@ func (r *reader) begin(ctx context.Context) *Error {
 		offset := firsts[index]
 		if start.isOffset {
 			if start.value < offset || (r.options.UntilEnd && start.value > r.ends[index]) {
-				text := fmt.Sprintf("%s-%d can be read from offset %d to %d", r.topic, index, offset, r.ends[index])
+				text := fmt.Sprintf("%s-%d has the offsets %d to %d, not %d", r.topic, index, offset, r.ends[index], start.value)
 				return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
 			}
 			offset = start.value

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -20,10 +21,10 @@ const (
 	batchBytes     = 512 << 10
 	maxRecordBytes = 63 << 20
 	// The bytes that a record and a header count beside their data.
-	recordOverhead = 64
-	headerOverhead = 16
-	maxFailures    = 1000
-	maxRequests    = 64
+	recordOverhead   = 64
+	headerOverhead   = 16
+	maxFailedBatches = 1000
+	maxRequests      = 64
 )
 
 // identity is a producer id and its epoch.
@@ -56,11 +57,14 @@ type batch struct {
 	// Closed when the outcomes are set.
 	done     chan struct{}
 	outcomes []outcome
+	// The indexes of the failures that no Wait has returned.
+	unseen map[int]bool
 }
 
 // batchQueue has the batches of one partition. One goroutine writes them, one after the other.
 type batchQueue struct {
 	waiting []*batch
+	writing *batch
 	// The newest batch, until the queue is idle.
 	last *batch
 	// Ends the linger.
@@ -87,10 +91,12 @@ type sender struct {
 	// Limits the requests under way, so that the batches of many partitions grow while they wait.
 	requests *semaphore.Weighted
 
-	mu       sync.Mutex
-	topics   map[string]*topicState
-	queues   map[place]*batchQueue
-	failures []*Error
+	mu         sync.Mutex
+	topics     map[string]*topicState
+	queues     map[place]*batchQueue
+	busyQueues int
+	// The batches with unseen failures since the last flush.
+	failed []*batch
 
 	identityMu sync.Mutex
 	identity   *identity
@@ -171,6 +177,11 @@ func (s *sender) send(ctx context.Context, topic string, message *Message) (Deli
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.batchFor(place{topic, partition}, size, now)
+	// Close sets the flag before it looks for senders, so it flushes each record that passes here.
+	if s.client.isClosed.Load() {
+		s.room.Release(int64(size))
+		return Delivery{}, &Error{Code: "CLOSED", Message: "the client is closed"}
+	}
 	encoded := protowire.AppendVarint(protowire.AppendTag(b.encoded, 1, protowire.BytesType), uint64(length))
 	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(encoded, record)
 	if err != nil {
@@ -208,6 +219,10 @@ func (s *sender) batchFor(at place, size int, now time.Time) *batch {
 	}
 	if q.last == nil {
 		go s.writeQueue(q)
+		if s.transactionalID == "" {
+			s.client.unflushed.Store(s, nil)
+		}
+		s.busyQueues++
 	}
 	q.last = &batch{place: at, sender: s, created: now, done: make(chan struct{})}
 	q.waiting = append(q.waiting, q.last)
@@ -244,7 +259,7 @@ func (s *sender) writeQueue(q *batchQueue) {
 		hasTurn := s.requests.Acquire(ctx, 1) == nil
 		cancel()
 		s.mu.Lock()
-		q.waiting = slices.Delete(q.waiting, 0, 1)
+		q.waiting, q.writing = slices.Delete(q.waiting, 0, 1), b
 		s.leaveSticky(b.place)
 		s.mu.Unlock()
 
@@ -256,13 +271,19 @@ func (s *sender) writeQueue(q *batchQueue) {
 		}
 
 		s.mu.Lock()
+		b.unseen, q.writing = map[int]bool{}, nil
 		for at, one := range b.outcomes {
-			if one.err != nil && len(s.failures) < maxFailures && (at == 0 || one.err != b.outcomes[at-1].err) {
-				s.failures = append(s.failures, one.err)
+			if one.err != nil {
+				b.unseen[at] = true
 			}
+		}
+		if len(b.unseen) > 0 && len(s.failed) < maxFailedBatches {
+			s.failed = append(s.failed, b)
 		}
 		if isEmpty = len(q.waiting) == 0; isEmpty {
 			q.last = nil
+			s.busyQueues--
+			s.dropSeen(nil)
 		}
 		close(b.done)
 		s.mu.Unlock()
@@ -362,34 +383,50 @@ func (s *sender) initProducer(ctx context.Context, timeout time.Duration, curren
 func (s *sender) beginTransaction(next *identity) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.identity, s.failures = next, nil
+	s.identity, s.failed = next, nil
 	clear(s.queues)
 }
 
 // forgetFailure notes that the application knows a failure. In a transaction it must still prevent the commit.
-func (s *sender) forgetFailure(err *Error) {
+func (s *sender) forgetFailure(b *batch, index int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.transactionalID == "" {
-		s.failures = slices.DeleteFunc(s.failures, func(one *Error) bool { return one == err })
-	}
-}
-
-// hurryAll ends the linger of all batches. It returns the newest unfinished batch of each partition.
-func (s *sender) hurryAll() (last []*batch) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, q := range s.queues {
-		if q.last != nil {
-			q.endLinger()
-			last = append(last, q.last)
+		if delete(b.unseen, index); len(b.unseen) == 0 {
+			s.dropSeen([]*batch{b})
 		}
 	}
-	return last
 }
 
+// dropSeen takes batches off the list of failed ones. The client forgets a sender that needs no flush. It needs the lock.
+func (s *sender) dropSeen(seen []*batch) {
+	s.failed = slices.DeleteFunc(s.failed, func(b *batch) bool { return slices.Contains(seen, b) })
+	if s.busyQueues == 0 && len(s.failed) == 0 {
+		s.client.unflushed.Delete(s)
+	}
+}
+
+// hurryAll ends the linger of all batches. It returns the failed and the unfinished ones.
+func (s *sender) hurryAll() []*batch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	batches := slices.Clone(s.failed)
+	for _, q := range s.queues {
+		if q.writing != nil {
+			batches = append(batches, q.writing)
+		}
+		if len(q.waiting) > 0 {
+			q.endLinger()
+			batches = append(batches, q.waiting...)
+		}
+	}
+	return batches
+}
+
+// flush returns the first unseen failure of its batches, also if another flush has returned it meanwhile.
 func (s *sender) flush(ctx context.Context) error {
-	for _, b := range s.hurryAll() {
+	batches := s.hurryAll()
+	for _, b := range batches {
 		select {
 		case <-b.done:
 		case <-ctx.Done():
@@ -398,9 +435,11 @@ func (s *sender) flush(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	failures := s.failures
-	if s.failures = nil; len(failures) > 0 {
-		return failures[0]
+	s.dropSeen(batches)
+	for _, b := range batches {
+		if len(b.unseen) > 0 {
+			return b.outcomes[slices.Min(slices.Collect(maps.Keys(b.unseen)))].err
+		}
 	}
 	return nil
 }

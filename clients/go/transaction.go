@@ -62,6 +62,7 @@ func (t *Transaction) Send(ctx context.Context, topic string, message Message) (
 }
 
 // Transact calls fill in a new transaction. It commits if fill returns nil, and otherwise aborts and returns that error.
+// It also aborts if the context ends before the commit begins.
 //
 // If the commit fails with [Error.MaybeWritten], the outcome is unknown. After all other errors nothing counts.
 func (p *TransactionalProducer) Transact(ctx context.Context, fill func(*Transaction) error) error {
@@ -87,9 +88,11 @@ func (p *TransactionalProducer) transact(ctx context.Context, fill func(*Transac
 		}
 	}()
 	err, fillErr := p.fillAndFlush(fill)
-	if fillErr != nil {
-		return fillErr
+	if cause := cmp.Or(fillErr, ctx.Err()); cause != nil {
+		return cause
 	}
+	// A commit that is given up would leave the outcome unknown.
+	ctx = context.WithoutCancel(ctx)
 	if err == nil && offsets != nil {
 		err = p.addOffsets(ctx, offsets())
 	}

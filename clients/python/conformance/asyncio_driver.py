@@ -55,7 +55,7 @@ async def transform(client):
         await transaction.send(job["to"], record.value, partition=record.partition)
         await handle(record)
 
-    await join(client).transform(client.transactional_producer(job["group"]), copy)
+    await join(client).transform(client.transactional_producer(job["transactional_id"]), copy)
 
 
 async def transactions(client):

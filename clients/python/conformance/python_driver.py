@@ -57,7 +57,7 @@ def transform(client):
         transaction.send(job["to"], record.value, partition=record.partition)
         handle(record)
 
-    join(client).transform(client.transactional_producer(job["group"]), copy)
+    join(client).transform(client.transactional_producer(job["transactional_id"]), copy)
 
 
 def transactions(client):

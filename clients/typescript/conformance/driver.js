@@ -76,7 +76,7 @@ const jobs = {
   },
 
   transform() {
-    return join().transform(client.transactionalProducer(group), async (record, transaction) => {
+    return join().transform(client.transactionalProducer(job.transactional_id), async (record, transaction) => {
       await transaction.enqueue(job.to, { value: record.value, partition: record.partition });
       await handle(record);
     });

@@ -44,7 +44,7 @@ export interface ClientOptions {
   tlsCertFile?: string;
   /** The PEM file of the key of that certificate. Default: THALWEG_TLS_KEY_FILE. */
   tlsKeyFile?: string;
-  /** A token, or a function that returns the current one. The function is called for each request. */
+  /** A token, or a function that returns the current one. It is called for each request, and must not hang. */
   token?: string | (() => string | Promise<string>);
   /** A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE. */
   tokenFile?: string;
@@ -73,6 +73,9 @@ export class Connection {
 
   constructor(addresses: string | readonly string[], options: ClientOptions) {
     checkNames(options, "tls", "tlsCaFile", "tlsCertFile", "tlsKeyFile", "token", "tokenFile", "timeoutMs", "logger");
+    if (typeof addresses !== "string" && !Array.isArray(addresses)) {
+      throw new TypeError("the first argument has the addresses, or is undefined; the options come second");
+    }
     this.#addresses = (typeof addresses === "string" ? addresses.split(",") : addresses).map((one) => one.trim());
     if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);

@@ -1,17 +1,19 @@
 import { context } from "@opentelemetry/api";
 import type { Connection } from "./connection.js";
-import { checkNames, isRetriable, ThalwegError } from "./error.js";
+import { asThalwegError, checkNames, hasCode, isRetriable, ThalwegError } from "./error.js";
 import type { Job } from "./member.js";
 import type { ConsumerRecord, Data, Header } from "./record.js";
 import { Sender } from "./sender.js";
 import type { Subscription } from "./subscription.js";
-import type { Transaction, TransactionalProducer } from "./transaction.js";
+import { type Transaction, TransactionalProducer } from "./transaction.js";
 import { sleep } from "./waiting.js";
 
 /** The most records of one transaction. */
 const TRANSACTION_RECORDS = 500;
 /** A transaction takes no further record after this time. */
 const TRANSACTION_MS = 1_000;
+/** After so many transactions in a row have timed out, the next one would too. */
+const MAX_TIMEOUTS = 3;
 
 /** Options of {@link Consumer.run}. */
 export interface RunOptions {
@@ -65,9 +67,19 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     checkNames(options, "concurrency", "attempts", "deadLetter");
     const { concurrency = 1, attempts = 3, deadLetter } = options;
     if (!(concurrency >= 1 && attempts >= 1)) throw new RangeError("concurrency and attempts must be at least 1");
+    checkHandler(handler);
     const subscription = this.#subscription;
+    if (deadLetter !== undefined && subscription.topics.includes(deadLetter)) {
+      throw new TypeError("the consumer reads its dead-letter topic, so a failed record would come back for ever");
+    }
     const deadLetters = new Sender(this.#connection, { lingerMs: 0, bufferBytes: 64 << 20 });
-    if (deadLetter !== undefined) await deadLetters.lookUp(deadLetter);
+    try {
+      if (deadLetter !== undefined) await deadLetters.lookUp(deadLetter);
+    } catch (error) {
+      throw Object.assign(asThalwegError(error), {
+        message: `${asThalwegError(error).message} (the dead-letter topic)`,
+      });
+    }
 
     /** Returns whether the record is finished. A stop ends its retries. */
     const handle = async (record: ConsumerRecord): Promise<boolean> => {
@@ -122,10 +134,15 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     producer: TransactionalProducer,
     handler: (record: ConsumerRecord, transaction: Transaction) => unknown,
   ): Promise<void> {
+    checkHandler(handler);
+    if (!(producer instanceof TransactionalProducer)) {
+      throw new TypeError("the first argument must come from client.transactionalProducer");
+    }
     // An open transaction of an earlier process would hold back the offsets.
     await producer.takeOver();
     const subscription = this.#subscription;
     subscription.start(true);
+    let timeouts = 0;
     void this.#work(TRANSACTION_RECORDS, async (job) => {
       let handled = 0;
       const fill = async (transaction: Transaction): Promise<void> => {
@@ -142,8 +159,10 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       };
       try {
         await producer.transactionWithOffsets(fill, () => subscription.offsetsOf(job, handled));
+        timeouts = 0;
       } catch (error) {
-        if (!isRetriable(error)) throw error;
+        if (hasCode(error, "TRANSACTION_TIMED_OUT")) timeouts++;
+        if (!isRetriable(error) || timeouts >= MAX_TIMEOUTS) throw error;
         this.#connection.log.warn(`a transaction has failed; continuing at the committed offsets: ${error}`);
         subscription.rewind(job);
       }
@@ -161,6 +180,11 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     this.#subscription.abandon(this.#loopJob);
     return this.#subscription.ended().finally(this.#onEnd);
   }
+}
+
+/** Refuses what cannot be called. It would count as a failure of each record. */
+function checkHandler(handler: unknown): void {
+  if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${typeof handler}`);
 }
 
 function handlerFailed(record: ConsumerRecord, cause: unknown): ThalwegError {

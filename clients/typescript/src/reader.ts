@@ -68,8 +68,12 @@ export class Reader {
   async #begin(): Promise<void> {
     const known = await metadata(this.#connection, this.#topic);
     const { start = "earliest", partitions = known.partitions.map((one) => one.partition), untilEnd } = this.#options;
-    if (start !== "earliest" && start !== "latest" && !Number.isInteger(start) && !(start instanceof Date)) {
-      throw new TypeError('start must be "earliest", "latest", an offset or a Date');
+    if (
+      start !== "earliest" &&
+      start !== "latest" &&
+      !Number.isInteger(start instanceof Date ? start.getTime() : start)
+    ) {
+      throw new TypeError(`start must be "earliest", "latest", an offset or a Date, not ${start}`);
     }
     this.#topicId = Buffer.from(known.topicId, "hex");
     this.#ends = await this.#offsets(partitions, OffsetSpec.LATEST);
@@ -79,7 +83,7 @@ export class Reader {
     for (const [partition, end] of this.#ends) {
       const first = firsts.get(partition) ?? -1n;
       if (typeof start === "number" && (start < first || (untilEnd && start > end))) {
-        const text = `${this.#topic}-${partition} can be read from offset ${first} to ${end}`;
+        const text = `${this.#topic}-${partition} has the offsets ${first} to ${end}, not ${start}; for a time, give a Date`;
         throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
       }
       this.#add(partition, typeof start === "number" ? BigInt(start) : start === "latest" || first < 0 ? end : first);

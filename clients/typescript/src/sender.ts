@@ -43,6 +43,9 @@ class Batch {
   /** The indexes of the records whose caller waits for the outcome. `flush` reports the failures of the others. */
   readonly awaited = new Set<number>();
   size = 0;
+  isHurried = false;
+  /** The first failure of a record that is not awaited. */
+  failure: ThalwegError | undefined;
   end!: (outcomes: Outcomes) => void;
   readonly done = new Promise<Outcomes>((resolve) => {
     this.end = resolve;
@@ -96,7 +99,9 @@ export class Sender {
   /** The end of the line of records that wait for room or for their topic. The line keeps their order. */
   #line: Promise<void> | undefined;
   #identity: Promise<Identity> | undefined;
-  #failure: ThalwegError | undefined;
+  readonly #unfinished = new Set<Batch>();
+  /** The first batch with a failure since the last flush. */
+  #failed: Batch | undefined;
   #isClosed = false;
 
   constructor(connection: Connection, options: ProducerOptions, transactionalId = "") {
@@ -142,10 +147,7 @@ export class Sender {
     const deadline = performance.now() + this.timeoutMs;
     const added = Promise.resolve(this.#line).then(() => this.#addLater(entry, deadline));
     const line: Promise<void> = added
-      .catch((error) => {
-        // The caller of a transaction may commit without waiting for this record.
-        if (this.transactionalId) this.#failure ??= error;
-      })
+      .catch(() => {})
       .then(() => {
         if (this.#line === line) this.#line = undefined;
       });
@@ -215,6 +217,7 @@ export class Sender {
     }
     const isIdle = !queue.last;
     queue.waiting.push(batch);
+    this.#unfinished.add(batch);
     queue.last = batch;
     if (isIdle) void this.#writeQueue(queue);
     return batch;
@@ -223,13 +226,19 @@ export class Sender {
   async #writeQueue(queue: Queue): Promise<void> {
     for (let batch = queue.waiting[0]; batch; batch = queue.waiting[0]) {
       const lingerMs = batch.created + this.#lingerMs - performance.now();
-      await (queue.waiting.length === 1 && lingerMs > 0 ? queue.hurry.wait(lingerMs) : undefined);
+      await (queue.waiting.length === 1 && !batch.isHurried && lingerMs > 0 ? queue.hurry.wait(lingerMs) : undefined);
       queue.waiting.shift();
       leaveSticky(queue);
       const outcomes = await this.#write(queue, batch.records, batch.created + this.timeoutMs);
       for (const [index, outcome] of outcomes.entries()) {
-        if (typeof outcome !== "number" && !batch.awaited.has(index)) this.#failure ??= outcome;
+        if (typeof outcome !== "number" && !batch.awaited.has(index)) batch.failure ??= outcome;
       }
+      if (batch.failure && !this.#failed) {
+        this.#failed = batch;
+        // The program may end without a flush.
+        if (!this.transactionalId) this.#connection.log.warn(`an enqueued record has failed: ${batch.failure.message}`);
+      }
+      this.#unfinished.delete(batch);
       this.#usedBytes -= batch.size;
       batch.end(outcomes);
       this.#room.notify();
@@ -314,24 +323,25 @@ export class Sender {
   /** Starts all sequences at 0. No batch may be unfinished. */
   beginTransaction(identity: Identity): void {
     this.#identity = Promise.resolve(identity);
-    this.#failure = undefined;
+    this.#failed = undefined;
     for (const topic of this.#topics.values()) topic.queues.clear();
   }
 
-  /** Ends the linger of all batches. Returns the end of each partition's newest batch. */
-  #hurryAll(): (Promise<Outcomes> | undefined)[] {
-    const queues = [...this.#topics.values()].flatMap((topic) => [...topic.queues.values()]);
-    for (const queue of queues) queue.hurry.notify();
-    return queues.map((queue) => queue.last?.done);
+  /** Ends the linger of all batches. */
+  #hurryAll(): void {
+    for (const batch of this.#unfinished) batch.isHurried = true;
+    for (const topic of this.#topics.values()) for (const queue of topic.queues.values()) queue.hurry.notify();
   }
 
-  /** Waits for all earlier records. Throws the first failure that the application does not know yet. */
+  /** Waits for all earlier records. Throws their first failure, also if another flush has thrown it meanwhile. */
   async flush(): Promise<void> {
+    const earlier = [this.#failed, ...this.#unfinished];
     await this.#line;
-    await Promise.all(this.#hurryAll());
-    const failure = this.#failure;
-    this.#failure = undefined;
-    if (failure) throw failure;
+    const batches = [...earlier, this.#failed, ...this.#unfinished];
+    this.#hurryAll();
+    await Promise.all(batches.map((batch) => batch?.done));
+    if (batches.includes(this.#failed)) this.#failed = undefined;
+    for (const batch of batches) if (batch?.failure) throw batch.failure;
   }
 
   /** Refuses further records, and flushes. */

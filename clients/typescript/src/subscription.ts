@@ -45,6 +45,7 @@ export interface ConsumerOptions {
 export class Subscription {
   /** Whether no further job begins. */
   isStopping = false;
+  readonly topics: string[];
   readonly #connection: Connection;
   readonly #options: MemberOptions;
   readonly #commitIntervalMs: number;
@@ -77,6 +78,7 @@ export class Subscription {
     if (start !== "earliest" && start !== "latest") throw new TypeError('start must be "earliest" or "latest"');
     if (!(jobTimeoutMs >= 1000 && jobTimeoutMs <= 86_400_000))
       throw new RangeError("jobTimeoutMs must be from 1 s to 24 h");
+    this.topics = typeof topics === "string" ? [topics] : [...topics];
     this.#connection = connection;
     this.#commitIntervalMs = options.commitIntervalMs ?? 5_000;
     this.#jobTimeoutMs = jobTimeoutMs;
@@ -86,7 +88,7 @@ export class Subscription {
       memberId: randomUUID(),
       instanceId: options.instanceId,
       clientId: "thalweg-node",
-      subscription: { topics: typeof topics === "string" ? [topics] : [...topics] },
+      subscription: { topics: this.topics },
       offsetReset: start === "latest" ? OffsetReset.LATEST : OffsetReset.EARLIEST,
       isolationLevel: isolation(options.readUncommitted),
       // This also limits how long a rebalance waits for a job.

@@ -36,6 +36,7 @@ var (
 		JobTimeoutMs                     int64  `json:"job_timeout_ms"`
 		SessionTimeoutMs                 int64  `json:"session_timeout_ms"`
 		InstanceID                       string `json:"instance_id"`
+		TransactionalID                  string `json:"transactional_id"`
 		DeadLetter                       string `json:"dead_letter"`
 		TraceID                          string `json:"trace_id"`
 	}
@@ -156,7 +157,7 @@ func consume(ctx context.Context) error {
 }
 
 func transform(ctx context.Context) error {
-	producer := client.TransactionalProducer(job.Group, nil)
+	producer := client.TransactionalProducer(job.TransactionalID, nil)
 	return consumer().Transform(ctx, producer, func(ctx context.Context, r *thalweg.Record, t *thalweg.Transaction) error {
 		_, err := t.Send(ctx, job.To, thalweg.Message{Value: r.Value, Partition: &r.Partition})
 		return errors.Join(err, handle(ctx, r))

@@ -98,7 +98,11 @@ def metadata(connection: Connection, name: str, deadline: float | None = None) -
     request = cluster_pb2.MetadataRequest(topics=[name])
     patience = time.monotonic() + _NEW_TOPIC_SECONDS
     while True:
-        answer = connection.call("ClusterService/Metadata", request, cluster_pb2.MetadataResponse, deadline)
+        try:
+            answer = connection.call("ClusterService/Metadata", request, cluster_pb2.MetadataResponse, deadline)
+        except Error as error:
+            error.maybe_written = False
+            raise
         if not answer.topics[0].error.retriable or time.monotonic() > patience:
             return _found(answer.topics[0])
         time.sleep(0.1)

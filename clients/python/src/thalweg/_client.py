@@ -33,7 +33,6 @@ class Client:
         # The threads of a sender keep it alive until it is closed.
         self._senders: weakref.WeakSet[Sender] = weakref.WeakSet()
         self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
-        self._pid = os.getpid()
         atexit.register(self._close_at_exit)
 
     def producer(self, topic: str, **options: Unpack[ProducerOptions]) -> Producer:
@@ -91,7 +90,10 @@ class Client:
         _admin.delete_topic(self._connection, name)
 
     def close(self) -> None:
-        """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`."""
+        """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`.
+
+        A handler or a signal handler must call `Consumer.stop` instead.
+        """
         atexit.unregister(self._close_at_exit)
         with ExitStack() as stack:
             stack.callback(self._connection.close)
@@ -102,7 +104,7 @@ class Client:
 
     def _close_at_exit(self) -> None:
         """Writes the buffered records of a client that was not closed. A forked process has none of its threads."""
-        if os.getpid() == self._pid:
+        if self._connection.pid in (None, os.getpid()):
             self.close()
 
     def __enter__(self) -> Self:

@@ -62,15 +62,16 @@ class Connection:
         self._token = _token(options)
         self._lock = threading.Lock()
         self._current: Link | None = None
-        self._pid: int | None = None
+        self.pid: int | None = None
+        """The process that made the first call."""
         self._closed = threading.Event()
 
     def check_usable(self) -> None:
         """Fails after `close`, and in a process that was forked after the first call. gRPC hangs there."""
         if self._closed.is_set():
             raise Error("CLOSED", "the client is closed")
-        self._pid = self._pid or os.getpid()
-        if self._pid != os.getpid():
+        self.pid = self.pid or os.getpid()
+        if self.pid != os.getpid():
             raise Error("CLOSED", "the client was used before a fork; create a client in each process")
 
     def _link(self) -> Link:

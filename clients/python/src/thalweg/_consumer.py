@@ -4,11 +4,14 @@ import inspect
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 
 from typing_extensions import Self
 
 from ._connection import Connection
-from ._handling import TRANSACTION_RECORDS, TRANSACTION_SECONDS, Retries, commit_job, handler_failed, traced
+from ._errors import Error
+from ._handling import TRANSACTION_RECORDS, TRANSACTION_SECONDS, Retries, check_handler, handler_failed, recover, traced
+from ._member import Job
 from ._records import Record
 from ._subscription import Subscription
 from ._transaction import Transaction, TransactionalProducer
@@ -22,6 +25,8 @@ class Consumer:
 
     def __init__(self, connection: Connection, subscription: Subscription) -> None:
         self._connection, self._subscription = connection, subscription
+        # The threads that call a handler.
+        self._workers: set[int] = set()
 
     def __iter__(self) -> Iterator[Record]:
         """Yields records until `stop`. A record is finished when the loop asks for the next one.
@@ -50,8 +55,8 @@ class Consumer:
         raises an exception in all `attempts`, the record goes to the topic `dead_letter`. Without that topic, the
         consumer stops at the record and raises HANDLER_FAILED.
         """
-        check_synchronous(handler)
-        retries = Retries(self._connection, concurrency, attempts, dead_letter)
+        check_handler(handler)
+        retries = Retries(self._connection, self._subscription.topics, concurrency, attempts, dead_letter)
         self._subscription.start()
         try:
             for _ in range(concurrency - 1):
@@ -65,12 +70,15 @@ class Consumer:
 
     def _work(self, handler: Callable[[Record], object], retries: Retries) -> None:
         worker, job = object(), None
+        self._workers.add(threading.get_ident())
         try:
             while job := self._subscription.next(worker, job):
                 if job.records and not self._handle(job.records[0], handler, retries):
                     return self._subscription.abandon(worker)
         except BaseException as failure:  # noqa: BLE001 (`close` raises it)
             self._subscription.abandon(worker, failure)
+        finally:
+            self._workers.remove(threading.get_ident())
 
     def _handle(self, record: Record, handler: Callable[[Record], object], retries: Retries) -> bool:
         """Returns whether the record is finished. A stop ends its retries."""
@@ -78,12 +86,14 @@ class Consumer:
         while True:
             try:
                 with traced(record):
-                    handler(record)
-                return True
+                    result = handler(record)
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
                 if (pause := retries.pause(record, cause, attempt)) is None:
                     retries.give_up(record, cause)
                     return True
+            else:
+                _check_finished(result)
+                return True
             time.sleep(pause)
             attempt += 1
             if self._subscription.is_stopping:
@@ -96,28 +106,40 @@ class Consumer:
         transaction, the handler gets that input again. If the handler raises an exception, the transaction is
         aborted and the consumer raises HANDLER_FAILED.
         """
-        check_synchronous(handler)
+        check_handler(handler)
+        if not isinstance(producer, TransactionalProducer):
+            raise TypeError("the first argument must come from client.transactional_producer")
         # This ends a transaction of an earlier process, which would hold back the offsets.
-        producer._prepare()
+        with producer._turn:
+            producer._prepare()
         self._subscription.start(is_transactional=True)
-        job = None
+        job, timeouts = None, 0
+        self._workers.add(threading.get_ident())
         try:
             while job := self._subscription.next(handler, job, TRANSACTION_RECORDS):
-                transaction, until = producer._begin(), time.monotonic() + TRANSACTION_SECONDS
-                for handled, record in enumerate(job.records, 1):
-                    try:
-                        with traced(record):
-                            handler(record, transaction)
-                    except Exception as cause:
-                        raise handler_failed(record, cause) from cause
-                    if time.monotonic() > until:
-                        self._subscription.shorten(job, handled)
-                        break
-                job = commit_job(self._subscription, producer, job)
+                try:
+                    with producer._transaction(partial(self._subscription.offsets_of, job)) as transaction:
+                        self._fill(transaction, job, handler)
+                    timeouts = 0
+                except Error as error:
+                    timeouts = recover(self._subscription, job, error, timeouts)
+                    job = None
         except BaseException as failure:  # noqa: BLE001 (`close` raises it)
-            producer._abort()
             self._subscription.abandon(handler, failure)
+        self._workers.remove(threading.get_ident())
         self.close()
+
+    def _fill(self, transaction: Transaction, job: Job, handler: Callable[[Record, Transaction], object]) -> None:
+        until = time.monotonic() + TRANSACTION_SECONDS
+        for handled, record in enumerate(job.records, 1):
+            try:
+                with traced(record):
+                    result = handler(record, transaction)
+            except Exception as cause:
+                raise handler_failed(record, cause) from cause
+            _check_finished(result)
+            if time.monotonic() > until:
+                return self._subscription.shorten(job, handled)
 
     def stop(self) -> None:
         """Asks the consumer to finish its current records, commit and leave. A signal handler may call this."""
@@ -125,6 +147,9 @@ class Consumer:
 
     def close(self) -> None:
         """Stops the consumer and waits until it has left. A handler must call `stop` instead."""
+        if threading.get_ident() in self._workers:
+            self.stop()
+            raise RuntimeError("a handler or a signal handler cannot wait for its consumer; call consumer.stop()")
         self._subscription.abandon(self)
         self._subscription.close()
 
@@ -135,7 +160,9 @@ class Consumer:
         self.close()
 
 
-def check_synchronous(handler: object) -> None:
-    """Refuses a coroutine function. Calling it would finish each record without handling it."""
-    if inspect.iscoroutinefunction(handler):
-        raise TypeError("the handler is an `async def`; use thalweg.aio")
+def _check_finished(result: object) -> None:
+    """Refuses the result of an `async def`. The record would be committed without being handled."""
+    if result is not None and inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("the handler is asynchronous; use thalweg.aio")

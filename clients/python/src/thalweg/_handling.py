@@ -1,5 +1,6 @@
 """What `Consumer` and `aio.Consumer` do around a call of the application's handler."""
 
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from opentelemetry import trace
@@ -10,12 +11,13 @@ from ._member import Job
 from ._records import Data, Record
 from ._sender import Sender
 from ._subscription import Subscription
-from ._transaction import TransactionalProducer
 
 # The most records of one transaction.
 TRANSACTION_RECORDS = 500
 # A transaction takes no further record after this many seconds.
 TRANSACTION_SECONDS = 1.0
+# After so many transactions in a row have timed out, the next one would too.
+_MAX_TIMEOUTS = 3
 _UNTRACED = nullcontext()
 
 
@@ -26,7 +28,7 @@ def traced(record: Record) -> AbstractContextManager[object]:
     return trace.use_span(trace.get_current_span(record.trace_context()), record_exception=False)
 
 
-def handler_failed(record: Record, cause: Exception) -> Error:
+def handler_failed(record: Record, cause: BaseException) -> Error:
     """Returns the error with which a consumer stops at a record."""
     place = f"{record.topic}-{record.partition} at offset {record.offset}"
     error = Error("HANDLER_FAILED", f"{place}: {type(cause).__name__}: {cause}")
@@ -37,18 +39,27 @@ def handler_failed(record: Record, cause: Exception) -> Error:
 class Retries:
     """Decides about records whose handler has failed."""
 
-    def __init__(self, connection: Connection, concurrency: int, attempts: int, dead_letter: str | None) -> None:
+    def __init__(
+        self, connection: Connection, topics: Sequence[str], concurrency: int, attempts: int, dead_letter: str | None
+    ) -> None:
         if concurrency < 1 or attempts < 1:
             raise ValueError("concurrency and attempts must be at least 1")
+        if dead_letter in topics:
+            raise ValueError("the consumer reads its dead-letter topic, so a failed record would come back for ever")
         self._attempts, self._dead_letter = attempts, dead_letter
         self.sender = Sender(connection, {"linger": 0.0, "buffer_bytes": 64 << 20})
         if dead_letter is not None:
-            self.sender.look_up(dead_letter)
+            try:
+                self.sender.look_up(dead_letter)
+            except Error as error:
+                raise Error(error.code, f"the dead-letter topic: {error.message}", error.retriable) from None
 
     def pause(self, record: Record, cause: Exception, attempt: int) -> float | None:
         """Returns the seconds before the next attempt, or None after the last attempt."""
-        log.warning("attempt %d of %d: %s", attempt, self._attempts, handler_failed(record, cause))
-        return min(0.1 * 2.0 ** min(attempt, 7), 10.0) if attempt < self._attempts else None
+        is_last = attempt >= self._attempts
+        traceback = cause if is_last and self._dead_letter else None
+        log.warning("attempt %d of %d: %s", attempt, self._attempts, handler_failed(record, cause), exc_info=traceback)
+        return None if is_last else min(0.1 * 2.0 ** min(attempt, 7), 10.0)
 
     def give_up(self, record: Record, cause: Exception) -> None:
         """Writes the record to the dead-letter topic and waits for the acknowledgement. Fails without that topic."""
@@ -64,14 +75,17 @@ class Retries:
         self.sender.send(self._dead_letter, record.value, record.key, headers, None, None).result()
 
 
-def commit_job(subscription: Subscription, producer: TransactionalProducer, job: Job) -> Job | None:
-    """Commits the open transaction with the job's offset. Returns the job if it is finished."""
-    try:
-        producer._commit(subscription.offsets_of(job))
-    except Error as error:
-        if not error.retriable:
-            raise
-        log.warning("a transaction has failed; continuing at the committed offsets: %s", error)
-        subscription.rewind(job)
-        return None
-    return job
+def check_handler(handler: object) -> None:
+    """Refuses what cannot be called. It would count as a failure of each record."""
+    if not callable(handler):
+        raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
+
+
+def recover(subscription: Subscription, job: Job, error: Error, timeouts: int) -> int:
+    """Continues after a failed transaction, or raises its error. Returns the number of timeouts in a row."""
+    timeouts += error.code == "TRANSACTION_TIMED_OUT"
+    if not error.retriable or timeouts >= _MAX_TIMEOUTS:
+        raise error
+    log.warning("a transaction has failed; continuing at the committed offsets: %s", error)
+    subscription.rewind(job)
+    return timeouts

@@ -18,7 +18,7 @@ class ClientOptions(TypedDict, total=False):
     tls_key_file: str | PathLike[str]
     """The PEM file of the key of that certificate. Default: THALWEG_TLS_KEY_FILE."""
     token: str | Callable[[], str]
-    """A token, or a function that returns the current one. The function is called for each request."""
+    """A token, or a function that returns the current one. It is called for each request, and must not hang."""
     token_file: str | PathLike[str]
     """A file with a token, which is read for each request. Default: THALWEG_TOKEN_FILE."""
     timeout: float

@@ -24,8 +24,8 @@ class Reader:
         check_names(options, ReadOptions)
         self._connection, self._topic = connection, topic
         self._start = options.get("start", "earliest")
-        if isinstance(self._start, str) and self._start not in ("earliest", "latest"):
-            raise ValueError('start must be "earliest", "latest", an offset or a datetime')
+        if not isinstance(self._start, int | datetime) and self._start not in ("earliest", "latest"):
+            raise ValueError(f'start must be "earliest", "latest", an offset or a datetime, not {self._start!r}')
         self._isolation = isolation(options.get("read_uncommitted", False))
         known = _admin.metadata(connection, topic)
         self._topic_id, self._count = bytes.fromhex(known.topic_id), len(known.partitions)
@@ -49,8 +49,8 @@ class Reader:
         if isinstance(self._start, int):
             for index, earliest in self._offsets(partitions, OFFSET_SPEC_EARLIEST).items():
                 if self._start < earliest or (self._start > latest[index] and self._ends is not None):
-                    message = f"{self._topic}-{index} can be read from offset {earliest} to {latest[index]}"
-                    raise Error("OFFSET_OUT_OF_RANGE", message)
+                    message = f"{self._topic}-{index} has the offsets {earliest} to {latest[index]}, not {self._start}"
+                    raise Error("OFFSET_OUT_OF_RANGE", f"{message}; for a time, give a datetime")
             return dict.fromkeys(partitions, self._start)
         return latest
 

@@ -32,7 +32,7 @@ _MAX_RECORD_BYTES = 63 << 20
 _RECORD_OVERHEAD = 64
 _HEADER_OVERHEAD = 16
 _MAX_THREADS = 32
-_MAX_FAILURES = 1_000
+_MAX_FAILED_BATCHES = 1_000
 # The seconds between two lookups of the number of partitions.
 _METADATA_AGE = 30.0
 # With these codes, one record can cause the refusal of its whole batch.
@@ -50,6 +50,9 @@ class _Batch:
     done: Future[Outcomes] = field(default_factory=Future)
     size: int = 0
     count: int = 0
+    is_hurried: bool = False
+    # The failures that no `Delivery.result` has raised, by the index of their record.
+    unseen: dict[int, Error] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
@@ -83,7 +86,7 @@ class Delivery:
         """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure."""
         outcome = self._batch.done.result()[self._index]
         if isinstance(outcome, Error):
-            self._batch.sender.forget_failure(outcome)
+            self._batch.sender.forget_failure(self._batch, self._index)
             raise outcome
         return Position(self._batch.partition, outcome)
 
@@ -109,8 +112,11 @@ class Sender:
         # The oldest batch comes first, so that no batch waits for a thread beyond its deadline.
         self._due: queue.PriorityQueue[tuple[float, tuple[str, int] | None]] = queue.PriorityQueue()
         self._unfinished: set[_Batch] = set()
-        self._failures: dict[Error, None] = {}
-        self._used_bytes = self._threads = self._scheduled = self._flushes = 0
+        # The batches with unseen failures since the last flush.
+        self._failed: dict[_Batch, None] = {}
+        # Identifies the open transaction.
+        self._transaction: object = None
+        self._used_bytes = self._threads = self._scheduled = 0
         self._identity: Identity | None = None
         self._identity_lock = threading.Lock()
         self._closed = threading.Event()
@@ -141,6 +147,7 @@ class Sender:
         headers: Headers,
         partition: int | None,
         timestamp_ms: int | None,
+        transaction: object = None,
         block: bool = True,
     ) -> Delivery:
         """Adds a record to its batch. Without `block`, raises BlockingIOError if that needs a wait."""
@@ -165,6 +172,8 @@ class Sender:
                 self._wait_for_room(size, block)
             if self._closed.is_set():
                 raise Error("CLOSED", "the producer is closed")
+            if transaction is not self._transaction:
+                raise Error("CLOSED", "the transaction has ended")
             waiting = self._queues.get((topic, partition)) or self._queues.setdefault((topic, partition), _Queue())
             batch, now = waiting.batches[-1] if waiting.batches else None, time.monotonic()
             # All records of a batch share its deadline, so an old batch takes no further ones.
@@ -180,13 +189,14 @@ class Sender:
     def _wait_for_room(self, size: int, block: bool) -> None:
         if not block:
             raise BlockingIOError
-        self._flushes += 1
+        self._hurry_all()
+        if not self._room.wait_for(lambda: self._used_bytes + size <= self._buffer_bytes, self.timeout):
+            raise Error("BUFFER_FULL", f"the buffer had no room for {self.timeout} s", retriable=True)
+
+    def _hurry_all(self) -> None:
+        for batch in self._unfinished:
+            batch.is_hurried = True
         self._hurry.notify_all()
-        try:
-            if not self._room.wait_for(lambda: self._used_bytes + size <= self._buffer_bytes, self.timeout):
-                raise Error("BUFFER_FULL", f"the buffer had no room for {self.timeout} s", retriable=True)
-        finally:
-            self._flushes -= 1
 
     def _add_batch(self, topic: str, partition: int, waiting: _Queue, now: float) -> _Batch:
         self._connection.check_usable()
@@ -222,7 +232,7 @@ class Sender:
             waiting = self._queues[place]
             batch = waiting.batches[0]
             linger = batch.created + self._linger - time.monotonic()
-            self._hurry.wait_for(lambda: self._flushes or len(waiting.batches) > 1, linger)
+            self._hurry.wait_for(lambda: batch.is_hurried or len(waiting.batches) > 1, linger)
             waiting.batches.popleft()
             self._leave_sticky(*place)
         # A Delivery keeps its batch, but not the records.
@@ -230,8 +240,9 @@ class Sender:
         assert request is not None
         outcomes = self._write(waiting, request, batch.created + self.timeout) if batch.count else []
         with self._lock:
-            if len(self._failures) < _MAX_FAILURES:
-                self._failures.update((outcome, None) for outcome in outcomes if isinstance(outcome, Error))
+            batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
+            if batch.unseen and len(self._failed) < _MAX_FAILED_BATCHES:
+                self._failed[batch] = None
             self._used_bytes -= batch.size
             self._unfinished.remove(batch)
             self._room.notify_all()
@@ -308,34 +319,45 @@ class Sender:
             raise
         return answer.producer_id, answer.producer_epoch
 
-    def begin_transaction(self, identity: Identity) -> None:
+    def begin_transaction(self, identity: Identity, transaction: object) -> None:
         """Starts all sequences at 0. No batch may be unfinished."""
         with self._lock:
-            self._identity = identity
+            self._identity, self._transaction = identity, transaction
             self._queues.clear()
-            self._failures.clear()
+            self._failed.clear()
 
-    def forget_failure(self, error: Error) -> None:
+    def end_transaction(self) -> Error | None:
+        """Refuses further records of the transaction, also those that wait for room, and flushes."""
+        with self._lock:
+            self._transaction = None
+        return self.flush()
+
+    def forget_failure(self, batch: _Batch, index: int) -> None:
         """Notes that the application knows a failure. In a transaction it must still prevent the commit."""
-        if not self._transactional_id:
-            with self._lock:
-                self._failures.pop(error, None)
+        with self._lock:
+            if not self._transactional_id:
+                batch.unseen.pop(index, None)
+            if not batch.unseen:
+                self._failed.pop(batch, None)
+
+    def begin_flush(self) -> list[_Batch]:
+        """Ends the linger. Returns the batches to wait for."""
+        with self._lock:
+            self._hurry_all()
+            return [*self._failed, *self._unfinished]
+
+    def end_flush(self, batches: list[_Batch]) -> Error | None:
+        """Returns the first unseen failure of the batches, also if another flush has returned it meanwhile."""
+        with self._lock:
+            for batch in batches:
+                self._failed.pop(batch, None)
+            return next((error for batch in batches for error in batch.unseen.values()), None)
 
     def flush(self) -> Error | None:
         """Waits for all earlier records. Returns the first failure that the application does not know yet."""
-        with self._lock:
-            futures = [batch.done for batch in self._unfinished]
-            self._flushes += 1
-            self._hurry.notify_all()
-        try:
-            wait(futures)
-        finally:
-            with self._lock:
-                self._flushes -= 1
-        with self._lock:
-            first = next(iter(self._failures), None)
-            self._failures.clear()
-        return first
+        batches = self.begin_flush()
+        wait([batch.done for batch in batches])
+        return self.end_flush(batches)
 
     def close(self) -> Error | None:
         """Refuses further records, flushes, and ends the threads."""

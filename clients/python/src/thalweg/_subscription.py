@@ -65,6 +65,7 @@ class Subscription:
             max_poll_interval_ms=round(self._job_timeout * 1000),
             session_timeout_ms=round(options["session_timeout"] * 1000) if "session_timeout" in options else None,
         )
+        self.topics = list(self._options.subscription.topics)
         self.is_stopping = False
         """Whether no further job begins. Setting it takes no lock, so a signal handler may do that."""
         self.on_change: Callable[[], object] | None = None

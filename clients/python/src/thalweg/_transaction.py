@@ -1,8 +1,9 @@
 """Transactions: records in several partitions, and offsets of a group, that count together or not at all."""
 
+import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 
 from typing_extensions import Self
 
@@ -13,6 +14,9 @@ from ._sender import Delivery, Identity, Sender
 from .v1 import group_pb2, transaction_pb2
 from .v1.transaction_pb2 import TRANSACTION_OUTCOME_ABORT as ABORT
 from .v1.transaction_pb2 import TRANSACTION_OUTCOME_COMMIT as COMMIT
+
+Offsets = Callable[[], group_pb2.CommitOffsetsRequest]
+"""Returns the offsets of a transaction, when it has all its records."""
 
 # After so many seconds without a transaction, the id may have expired.
 _RENEW_AFTER = 600.0
@@ -33,7 +37,7 @@ class Transaction:
     """An open transaction."""
 
     def __init__(self, sender: Sender) -> None:
-        self._sender: Sender | None = sender
+        self._sender = sender
 
     def send(
         self,
@@ -46,12 +50,7 @@ class Transaction:
         timestamp_ms: int | None = None,
     ) -> Delivery:
         """Adds a record, as `Producer.send` does. If the broker refuses the record, the commit fails."""
-        return self._open().send(topic, value, key, headers, partition, timestamp_ms)
-
-    def _open(self) -> Sender:
-        if not self._sender:
-            raise Error("CLOSED", "the transaction has ended")
-        return self._sender
+        return self._sender.send(topic, value, key, headers, partition, timestamp_ms, self)
 
 
 class TransactionalProducer:
@@ -67,23 +66,29 @@ class TransactionalProducer:
         self._timeout_ms = round(timeout * 1000)
         self._identity: Identity | None = None
         self._used_at = 0.0
-        self._current: Transaction | None = None
+        self._is_open = False
+        # Threads take turns with their transactions.
+        self._turn = threading.RLock()
         # The outcome that the last transaction must still get.
         self._unsettled: transaction_pb2.TransactionOutcome | None = None
 
-    @contextmanager
-    def transaction(self) -> Iterator[Transaction]:
+    def transaction(self) -> AbstractContextManager[Transaction]:
         """Begins a transaction. The end of the `with` block commits it, and an exception aborts it.
 
         If the commit raises `Error` with `maybe_written`, the outcome is unknown. Otherwise nothing counts.
         """
-        transaction = self._begin()
-        try:
-            yield transaction
-        except BaseException:
-            self._abort()
-            raise
-        self._commit()
+        return self._transaction(None)
+
+    @contextmanager
+    def _transaction(self, offsets: Offsets | None) -> Iterator[Transaction]:
+        with self._turn:
+            transaction = self._begin()
+            try:
+                yield transaction
+            except BaseException:
+                self._abort()
+                raise
+            self._commit(offsets)
 
     def _deadline(self) -> float:
         return time.monotonic() + self._sender.timeout
@@ -96,27 +101,31 @@ class TransactionalProducer:
 
     def _prepare(self) -> Identity:
         """Ends the last transaction if necessary, and returns the identity for the next one."""
-        self._settle()
+        try:
+            self._settle()
+        except Error as error:
+            error.maybe_written = False
+            raise
         return self._identity if self._identity and time.monotonic() - self._used_at < _RENEW_AFTER else self._renew()
 
     def _begin(self) -> Transaction:
-        if self._current:
+        if self._is_open:
             raise RuntimeError("this producer has an open transaction")
-        self._sender.begin_transaction(self._prepare())
-        self._current = Transaction(self._sender)
-        return self._current
+        transaction = Transaction(self._sender)
+        self._sender.begin_transaction(self._prepare(), transaction)
+        self._is_open, self._unsettled = True, ABORT
+        return transaction
 
     def _flush(self) -> Error | None:
-        if self._current:
-            self._current._sender, self._current, self._unsettled = None, None, ABORT
-        return self._sender.flush()
+        self._is_open = False
+        return self._sender.end_transaction()
 
-    def _commit(self, offsets: group_pb2.CommitOffsetsRequest | None = None) -> None:
+    def _commit(self, offsets: Offsets | None) -> None:
         try:
             if failure := self._flush():
                 raise failure
             if offsets:
-                self._add_offsets(offsets)
+                self._add_offsets(offsets())
             self._unsettled = COMMIT
             self._end()
         except Error as error:
@@ -165,10 +174,9 @@ class TransactionalProducer:
                 raise from_field(result.error)
 
     def close(self) -> None:
-        """Aborts an open transaction, and refuses further records."""
-        if self._current:
-            self._abort()
-        self._sender.close()
+        """Refuses further records. A transaction ends with its `with` block."""
+        with self._turn:
+            self._sender.close()
 
     def __enter__(self) -> Self:
         return self

@@ -4,17 +4,21 @@ The network is served by threads, so a busy event loop does not cost a member it
 """
 
 import asyncio
+import contextvars
+import inspect
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
-from typing import TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from typing_extensions import Self, Unpack
 
 from . import _client, _consumer, _producer, _sender, _transaction
 from ._admin import Topic
-from ._handling import TRANSACTION_RECORDS, TRANSACTION_SECONDS, Retries, commit_job, handler_failed, traced
+from ._errors import Error
+from ._handling import TRANSACTION_RECORDS, TRANSACTION_SECONDS, Retries, check_handler, handler_failed, recover, traced
 from ._member import Job
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._reader import Reader
@@ -22,6 +26,7 @@ from ._records import Data, Headers, Position, Record
 
 __all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer"]
 
+Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
 
 # A task that never has to wait lets other tasks run after this many records.
@@ -60,17 +65,22 @@ class _Sending:
         headers: Headers,
         partition: int | None,
         timestamp_ms: int | None,
+        transaction: object = None,
     ) -> Delivery:
         if headers and not isinstance(headers, Mapping):
             # An iterator could not be read a second time.
             headers = list(headers)
         if not self._waiting.locked():
             try:
-                return Delivery(sender.send(topic, value, key, headers, partition, timestamp_ms, block=False))
+                return Delivery(
+                    sender.send(topic, value, key, headers, partition, timestamp_ms, transaction, block=False)
+                )
             except BlockingIOError:
                 pass
         async with self._waiting:
-            return Delivery(await asyncio.to_thread(sender.send, topic, value, key, headers, partition, timestamp_ms))
+            return Delivery(
+                await _in_thread(sender.send, topic, value, key, headers, partition, timestamp_ms, transaction)
+            )
 
 
 class Producer(_Sending):
@@ -95,11 +105,17 @@ class Producer(_Sending):
 
     async def flush(self) -> None:
         """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised."""
-        await asyncio.to_thread(self._producer.flush)
+        sender = self._producer._sender
+        batches = sender.begin_flush()
+        for batch in batches:
+            await asyncio.wrap_future(batch.done)
+        if failure := sender.end_flush(batches):
+            raise failure
 
     async def close(self) -> None:
         """Flushes, and refuses further records."""
-        await asyncio.to_thread(self._producer.close)
+        async with self._waiting:
+            await _in_thread(self._producer.close)
 
     async def __aenter__(self) -> Self:
         return self
@@ -114,8 +130,9 @@ class Transaction(_Sending):
     def __init__(self, transaction: _transaction.Transaction) -> None:
         super().__init__()
         self._transaction = transaction
+        self._unfinished_sends = 0
 
-    async def send(
+    def send(
         self,
         topic: str,
         value: Data,
@@ -124,35 +141,49 @@ class Transaction(_Sending):
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
-    ) -> Delivery:
-        """Adds a record, as `Producer.send` does. If the broker refuses the record, the commit fails."""
-        return await self._send(self._transaction._open(), topic, value, key, headers, partition, timestamp_ms)
+    ) -> Coroutine[Any, Any, Delivery]:
+        """Adds a record, as `Producer.send` does. Await it. If the broker refuses the record, the commit fails."""
+
+        async def send() -> Delivery:
+            inner = self._transaction
+            try:
+                return await self._send(inner._sender, topic, value, key, headers, partition, timestamp_ms, inner)
+            finally:
+                self._unfinished_sends -= 1
+
+        # This happens at the call, so that the commit notices a missing `await`.
+        self._unfinished_sends += 1
+        return send()
 
 
 class TransactionalProducer:
-    """See `thalweg.TransactionalProducer`."""
+    """See `thalweg.TransactionalProducer`. Tasks take turns with their transactions."""
 
     def __init__(self, producer: _transaction.TransactionalProducer) -> None:
         self._producer = producer
+        self._turn = asyncio.Lock()
+
+    def transaction(self) -> AbstractAsyncContextManager[Transaction]:
+        """Begins a transaction. The end of the `async with` block commits it, and an exception aborts it."""
+        return self._transaction(None)
 
     @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Transaction]:
-        """Begins a transaction. The end of the `async with` block commits it, and an exception aborts it."""
-        transaction = await self._begin()
-        try:
-            yield transaction
-        except BaseException:
-            await _in_thread(self._producer._abort)
-            raise
-        await _in_thread(self._producer._commit)
-
-    async def _begin(self) -> Transaction:
-        await _in_thread(self._producer._prepare)
-        return Transaction(self._producer._begin())
+    async def _transaction(self, offsets: _transaction.Offsets | None) -> AsyncIterator[Transaction]:
+        async with self._turn:
+            await _to_its_end(self._producer._prepare)
+            transaction = Transaction(self._producer._begin())
+            try:
+                yield transaction
+                if transaction._unfinished_sends:
+                    raise RuntimeError("transaction.send was not awaited; the transaction is aborted")
+            except BaseException:
+                await _to_its_end(self._producer._abort)
+                raise
+            await _to_its_end(partial(self._producer._commit, offsets))
 
     async def close(self) -> None:
-        """Aborts an open transaction, and refuses further records."""
-        await asyncio.to_thread(self._producer.close)
+        """Refuses further records. A transaction ends with its `async with` block."""
+        await _in_thread(self._producer.close)
 
     async def __aenter__(self) -> Self:
         return self
@@ -168,6 +199,7 @@ class Consumer:
         self._consumer, self._subscription = consumer, consumer._subscription
         self._changed = asyncio.Event()
         self._taken = 0
+        self._workers: list[asyncio.Task[None]] = []
 
     def _start(self, is_transactional: bool = False) -> None:
         loop = asyncio.get_running_loop()
@@ -214,19 +246,21 @@ class Consumer:
         dead_letter: str | None = None,
     ) -> None:
         """Awaits the handler for each record until `stop`, in up to `concurrency` tasks. See `thalweg.Consumer.run`."""
-        retries = await asyncio.to_thread(Retries, self._consumer._connection, concurrency, attempts, dead_letter)
+        check_handler(handler)
+        connection, topics = self._consumer._connection, self._subscription.topics
+        retries = await _in_thread(Retries, connection, topics, concurrency, attempts, dead_letter)
         self._start()
-        workers = [asyncio.create_task(self._work(handler, retries)) for _ in range(concurrency)]
+        self._workers = [asyncio.create_task(self._work(handler, retries)) for _ in range(concurrency)]
         try:
             while not self._subscription.is_stopping:
-                await asyncio.wait(workers, timeout=0.1)
+                await asyncio.wait(self._workers, timeout=0.1)
             # This ends when the workers do, or when a job exceeds its time limit.
             await self.close()
         finally:
-            for worker in workers:
-                worker.cancel()
+            while self._workers:
+                self._workers.pop().cancel()
             self.stop()
-            await asyncio.to_thread(retries.sender.close)
+            await _in_thread(retries.sender.close)
 
     async def _work(self, handler: Callable[[Record], Awaitable[object]], retries: Retries) -> None:
         worker, job = object(), None
@@ -234,6 +268,11 @@ class Consumer:
             while job := await self._next(worker, job):
                 if job.records and not await self._handle(job.records[0], handler, retries):
                     break
+        except asyncio.CancelledError as cause:
+            # Unless `run` has cancelled the workers, the handler has awaited something that was cancelled.
+            if self._workers and job and job.records:
+                self._subscription.abandon(worker, handler_failed(job.records[0], cause))
+            raise
         except Exception as failure:  # noqa: BLE001 (`close` raises it)
             self._subscription.abandon(worker, failure)
         finally:
@@ -245,11 +284,11 @@ class Consumer:
         while True:
             try:
                 with traced(record):
-                    await handler(record)
+                    await _awaited(handler(record))
                 return True
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
                 if (pause := retries.pause(record, cause, attempt)) is None:
-                    await asyncio.to_thread(retries.give_up, record, cause)
+                    await _in_thread(retries.give_up, record, cause)
                     return True
             await asyncio.sleep(pause)
             attempt += 1
@@ -263,26 +302,38 @@ class Consumer:
 
         See `thalweg.Consumer.transform`.
         """
-        await _in_thread(producer._producer._prepare)
+        check_handler(handler)
+        if not isinstance(producer, TransactionalProducer):
+            raise TypeError("the first argument must come from client.transactional_producer")
+        async with producer._turn:
+            await _to_its_end(producer._producer._prepare)
         self._start(is_transactional=True)
-        job = None
+        job, timeouts = None, 0
         try:
             while job := await self._next(handler, job, TRANSACTION_RECORDS):
-                transaction, until = await producer._begin(), time.monotonic() + TRANSACTION_SECONDS
-                for handled, record in enumerate(job.records, 1):
-                    try:
-                        with traced(record):
-                            await handler(record, transaction)
-                    except Exception as cause:
-                        raise handler_failed(record, cause) from cause
-                    if time.monotonic() > until:
-                        self._subscription.shorten(job, handled)
-                        break
-                job = await _in_thread(partial(commit_job, self._subscription, producer._producer, job))
+                try:
+                    async with producer._transaction(partial(self._subscription.offsets_of, job)) as transaction:
+                        await self._fill(transaction, job, handler)
+                    timeouts = 0
+                except Error as error:
+                    timeouts = recover(self._subscription, job, error, timeouts)
+                    job = None
         except BaseException as failure:  # noqa: BLE001 (`close` raises it)
             self._subscription.abandon(handler, failure)
-            await _in_thread(producer._producer._abort)
         await self.close()
+
+    async def _fill(
+        self, transaction: Transaction, job: Job, handler: Callable[[Record, Transaction], Awaitable[object]]
+    ) -> None:
+        until = time.monotonic() + TRANSACTION_SECONDS
+        for handled, record in enumerate(job.records, 1):
+            try:
+                with traced(record):
+                    await _awaited(handler(record, transaction))
+            except Exception as cause:
+                raise handler_failed(record, cause) from cause
+            if time.monotonic() > until:
+                return self._subscription.shorten(job, handled)
 
     def stop(self) -> None:
         """Asks the consumer to finish its current records, commit and leave."""
@@ -290,7 +341,10 @@ class Consumer:
 
     async def close(self) -> None:
         """Stops the consumer and waits until it has left. A handler must call `stop` instead."""
-        await asyncio.to_thread(self._consumer.close)
+        if asyncio.current_task() in self._workers:
+            self.stop()
+            raise RuntimeError("a handler cannot wait for its consumer; call consumer.stop()")
+        await _in_thread(self._consumer.close)
 
     async def __aenter__(self) -> Self:
         return self
@@ -323,8 +377,8 @@ class Client:
 
     async def read(self, topic: str, **options: Unpack[ReadOptions]) -> AsyncIterator[Record]:
         """Reads a topic without a group, and commits nothing. Each partition's records come in order."""
-        reader = await asyncio.to_thread(Reader, self._client._connection, topic, options)
-        while (records := await asyncio.to_thread(reader.poll)) is not None:
+        reader = await _in_thread(Reader, self._client._connection, topic, options)
+        while (records := await _in_thread(reader.poll)) is not None:
             for record in records:
                 yield record
 
@@ -338,7 +392,7 @@ class Client:
         exist_ok: bool = False,
     ) -> None:
         """Creates a topic. The cluster has the defaults. With `exist_ok`, an existing topic stays as it is."""
-        await asyncio.to_thread(
+        await _in_thread(
             self._client.create_topic,
             name,
             partitions=partitions,
@@ -349,19 +403,19 @@ class Client:
 
     async def list_topics(self) -> list[str]:
         """Returns the names of all topics that are not internal, in order."""
-        return await asyncio.to_thread(self._client.list_topics)
+        return await _in_thread(self._client.list_topics)
 
     async def describe_topic(self, name: str) -> Topic:
         """Returns the partitions and the settings of a topic."""
-        return await asyncio.to_thread(self._client.describe_topic, name)
+        return await _in_thread(self._client.describe_topic, name)
 
     async def delete_topic(self, name: str) -> None:
         """Deletes a topic with all its records."""
-        await asyncio.to_thread(self._client.delete_topic, name)
+        await _in_thread(self._client.delete_topic, name)
 
     async def close(self) -> None:
         """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`."""
-        await asyncio.to_thread(self._client.close)
+        await _in_thread(self._client.close)
 
     async def __aenter__(self) -> Self:
         return self
@@ -370,10 +424,27 @@ class Client:
         await self.close()
 
 
-async def _in_thread(step: Callable[[], Result]) -> Result:
-    """Runs a step of a transaction to its end, also if the task is cancelled. Two steps must never overlap."""
-    running = asyncio.ensure_future(asyncio.to_thread(step))
+def _in_thread(
+    call: Callable[Arguments, Result], *args: Arguments.args, **kwargs: Arguments.kwargs
+) -> "asyncio.Future[Result]":
+    """Runs a blocking call in a new thread. Calls that wait long would exhaust the event loop's small pool."""
+    pool = ThreadPoolExecutor(1, "thalweg-aio")
     try:
-        return await asyncio.shield(running)
+        return asyncio.wrap_future(pool.submit(contextvars.copy_context().run, partial(call, *args, **kwargs)))
+    finally:
+        pool.shutdown(wait=False)
+
+
+async def _to_its_end(step: Callable[[], object]) -> None:
+    """Runs a step of a transaction to its end, also if the task is cancelled. Two steps must never overlap."""
+    running = _in_thread(step)
+    try:
+        await asyncio.shield(running)
     finally:
         await asyncio.wait([running])
+
+
+async def _awaited(result: object) -> None:
+    """Awaits the result of a handler, which may also be a plain function."""
+    if inspect.isawaitable(result):
+        await result

@@ -1,0 +1,101 @@
+// What only the Go library has. scripts/check-conformance runs these tests with a server.
+package thalweg
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"testing"
+	"time"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func expectCode(t *testing.T, err error, code string) {
+	t.Helper()
+	if failure, _ := errors.AsType[*Error](err); !failure.is(code) {
+		t.Fatalf("expected %s, got %v", code, err)
+	}
+}
+
+func connect(t *testing.T) *Client {
+	if os.Getenv("THALWEG_BOOTSTRAP") == "" {
+		t.Fatal("THALWEG_BOOTSTRAP must name a server for tests")
+	}
+	client, err := NewClient("", nil)
+	must(t, err)
+	t.Cleanup(func() { must(t, client.Close()) })
+	return client
+}
+
+func withTopic(t *testing.T) (*Client, string) {
+	client, topic := connect(t), rand.Text()
+	must(t, client.CreateTopic(t.Context(), topic, nil))
+	return client, topic
+}
+
+func expectFirstValue(t *testing.T, topic, expected string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	for record, err := range connect(t).Read(ctx, topic, nil) {
+		if must(t, err); string(record.Value) != expected {
+			t.Fatalf("expected %s, got %s", expected, record.Value)
+		}
+		return
+	}
+}
+
+func TestCloseFlushesACopyAndRefusesFurtherMessages(t *testing.T) {
+	client, topic := withTopic(t)
+	producer, value := client.Producer(topic, &ProducerOptions{Linger: time.Minute}), []byte("first")
+	_, err := producer.Send(t.Context(), Message{Value: value})
+	must(t, err)
+	clear(value)
+	must(t, client.Close())
+	_, err = producer.Send(t.Context(), Message{})
+	expectCode(t, err, "CLOSED")
+	expectFirstValue(t, topic, "first")
+}
+
+func TestFlushReportsEachFailureThatNobodyHasSeen(t *testing.T) {
+	client, topic := withTopic(t)
+	producer := client.Producer(topic, nil)
+	var last Delivery
+	for range 2 {
+		var err error
+		last, err = producer.Send(t.Context(), Message{Value: make([]byte, 2<<20)})
+		must(t, err)
+	}
+	_, err := last.Wait(t.Context())
+	expectCode(t, err, "MESSAGE_TOO_LARGE")
+	expectCode(t, producer.Flush(t.Context()), "MESSAGE_TOO_LARGE")
+	must(t, producer.Flush(t.Context()))
+}
+
+func TestACancelledTransactionIsAborted(t *testing.T) {
+	client, topic := withTopic(t)
+	producer := client.TransactionalProducer(topic, nil)
+	write := func(value string, cancels bool) error {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		return producer.Transact(ctx, func(transaction *Transaction) error {
+			_, err := transaction.Send(ctx, topic, Message{Value: []byte(value)})
+			if cancels {
+				cancel()
+			}
+			return err
+		})
+	}
+	if err := write("cancelled", true); !errors.Is(err, context.Canceled) {
+		t.Fatal(err)
+	}
+	must(t, write("committed", false))
+	expectFirstValue(t, topic, "committed")
+}

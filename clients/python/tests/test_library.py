@@ -1,0 +1,145 @@
+"""What only the Python library has. scripts/check-conformance runs these tests with a server."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import time
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import thalweg
+import thalweg.aio
+
+ADDRESS = os.environ["THALWEG_BOOTSTRAP"]
+LARGE = b"x" * 2_000_000
+
+
+class Library(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        self.client = self.enterContext(thalweg.Client(ADDRESS))
+        self.aio = await self.enterAsyncContext(thalweg.aio.Client(ADDRESS))
+        self.topic, self.other = uuid.uuid4().hex, uuid.uuid4().hex
+        for name in (self.topic, self.other):
+            self.client.create_topic(name)
+
+    def write(self, value="input"):
+        self.client.producer(self.topic).send(value).result()
+
+    def read_to_marker(self, topic):
+        """A plain record after the transactions makes the reader wait for their markers."""
+        self.client.producer(topic).send("end").result()
+        return list(iter((record.text() for record in self.client.read(topic)).__next__, "end"))
+
+    def assert_uncommitted(self):
+        self.write("later")
+        with self.client.consumer(self.topic, group=self.topic) as consumer:
+            self.assertEqual(next(iter(consumer)).text(), "input")
+
+    async def test_transactions_of_tasks_and_threads_take_turns(self):
+        of_tasks = self.aio.transactional_producer(self.topic)
+        of_threads = self.client.transactional_producer(self.other)
+
+        async def in_task(value):
+            async with of_tasks.transaction() as transaction:
+                await transaction.send(self.topic, value)
+
+        def in_thread(value):
+            with of_threads.transaction() as transaction:
+                transaction.send(self.other, value)
+
+        values = list("abcdefghijkl")
+        await asyncio.gather(*map(in_task, values))
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(in_thread, values))
+        for topic in (self.topic, self.other):
+            self.assertEqual(sorted(self.read_to_marker(topic)), values)
+
+    async def test_a_late_record_does_not_enter_the_next_transaction(self):
+        producer = self.client.transactional_producer(self.topic)
+        with producer.transaction() as ended:
+            pass
+        with producer.transaction(), self.assertRaisesRegex(thalweg.Error, "has ended"):
+            ended.send(self.topic, "late")
+
+    async def test_flush_reports_each_failure_that_nobody_has_seen(self):
+        producer = self.client.producer(self.topic, linger=1)
+        deliveries = [producer.send("x", timestamp_ms=-5) for _ in range(2)]
+        self.assertRaises(thalweg.Error, deliveries[0].result)
+        self.assertRaises(thalweg.Error, producer.flush)
+        producer.flush()
+
+        shared = self.aio.producer(self.topic)
+        await shared.send(LARGE)
+        results = await asyncio.gather(shared.flush(), shared.flush(), return_exceptions=True)
+        self.assertEqual([result.code for result in results], ["MESSAGE_TOO_LARGE"] * 2)
+
+    async def test_a_handler_that_returns_a_coroutine_commits_nothing(self):
+        self.write()
+        with self.assertRaisesRegex(TypeError, "thalweg.aio"):
+            self.client.consumer(self.topic, group=self.topic).run(lambda _: asyncio.sleep(0), dead_letter=self.other)
+        self.assert_uncommitted()
+
+    async def test_a_send_without_await_commits_nothing(self):
+        async def handler(_, transaction):
+            transaction.send(self.other, "result").close()
+
+        self.write()
+        with self.assertRaisesRegex(RuntimeError, "not awaited"):
+            consumer = self.aio.consumer(self.topic, group=self.topic)
+            await consumer.transform(self.aio.transactional_producer(self.topic), handler)
+        self.assert_uncommitted()
+
+    async def test_a_cancellation_inside_a_handler_is_a_failure(self):
+        async def handler(_):
+            raise asyncio.CancelledError
+
+        self.write()
+        with self.assertRaisesRegex(thalweg.Error, "HANDLER_FAILED"):
+            await self.aio.consumer(self.topic, group=self.topic).run(handler)
+
+    async def test_a_stop_needs_no_thread_of_the_event_loop(self):
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        consumer = self.aio.consumer(self.topic, group=self.topic)
+
+        async def handler(_):
+            consumer.stop()
+            await asyncio.sleep(0.5)
+            await asyncio.to_thread(int)
+
+        self.write()
+        await asyncio.wait_for(consumer.run(handler), 60)
+
+    async def test_a_handler_cannot_wait_for_its_consumer(self):
+        self.write()
+        consumer = self.client.consumer(self.topic, group=self.topic)
+        with self.assertRaisesRegex(thalweg.Error, "call consumer.stop"):
+            consumer.run(lambda _: consumer.close(), attempts=1)
+
+    async def test_transform_gives_up_after_repeated_timeouts(self):
+        def handler(_, transaction):
+            transaction.send(self.other, "result").result()
+            time.sleep(2.5)
+
+        self.write()
+        producer = self.client.transactional_producer(self.topic, transaction_timeout=0.2)
+        with self.assertRaisesRegex(thalweg.Error, "TRANSACTION_TIMED_OUT"), self.assertLogs("thalweg"):
+            self.client.consumer(self.topic, group=self.topic).transform(producer, handler)
+
+    async def test_a_forked_process_writes_its_buffer_when_it_ends(self):
+        code = f"""import os, thalweg
+client = thalweg.Client()
+if os.fork():
+    os.wait()
+else:
+    client.producer({self.topic!r}, linger=60).send("child")"""
+        await asyncio.to_thread(subprocess.run, [sys.executable, "-c", code], check=True)
+        self.assertEqual(self.read_to_marker(self.topic), ["child"])
+
+    async def test_mistakes_are_named(self):
+        consumer = self.client.consumer(self.topic, group=self.topic)
+        self.assertRaisesRegex(TypeError, "linger_ms", self.client.producer, self.topic, linger_ms=1)
+        self.assertRaisesRegex(ValueError, "datetime", self.client.read, self.topic, start=time.time())
+        self.assertRaisesRegex(ValueError, "dead-letter", consumer.run, print, dead_letter=self.topic)
+        self.assertRaisesRegex(TypeError, "function", consumer.run, None)
