@@ -47,6 +47,14 @@ def free_addresses(count: int) -> list[str]:
         return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
 
 
+@contextmanager
+def closed_address() -> Iterator[str]:
+    """Reserves a loopback address that refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{reserved.getsockname()[1]}"
+
+
 class Process:
     """A background process. The end of its `with` block stops it, and shows its log after a failure."""
 
@@ -54,8 +62,18 @@ class Process:
         self.name = name
         self._directory = tempfile.TemporaryDirectory()
         self.log = Path(self._directory.name) / "log"
+        self._command, self._cwd = command, cwd
+        self.child = self._spawn()
+
+    def _spawn(self) -> subprocess.Popen[bytes]:
         with self.log.open("w") as log:
-            self.child = subprocess.Popen(command, cwd=cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            return subprocess.Popen(self._command, cwd=self._cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def restart(self, how: signal.Signals = signal.SIGTERM) -> None:
+        """Stops the server with the signal, starts it again, and waits until it is ready."""
+        self.stop(how)
+        self.child = self._spawn()
+        self.wait_ready()
 
     def __enter__(self) -> Self:
         return self
@@ -102,9 +120,16 @@ class Cluster:
     client_flags: list[str] = field(default_factory=list)
 
     def run(self, arguments: str, stdin: str = "") -> str:
-        """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output."""
+        """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output.
+
+        Its standard error is shown only after a failure.
+        """
         command = [str(self.binary), "--bootstrap", self.bootstrap, *self.client_flags, *arguments.split()]
-        return subprocess.check_output(command, input=stdin, text=True, timeout=WAIT_LIMIT)
+        result = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=WAIT_LIMIT, check=False)
+        if result.returncode != 0:
+            print(result.stderr, end="", file=sys.stderr)
+        result.check_returncode()
+        return result.stdout
 
     def json(self, arguments: str) -> Any:
         """Runs a command of Thalweg, and parses its output."""
@@ -112,20 +137,26 @@ class Cluster:
 
 
 @contextmanager
-def dev(binary: Path, *flags: str) -> Iterator[Cluster]:
+def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Cluster]:
     """Runs `thalweg dev`. Its data is temporary, unless the flags have --data-dir."""
     with tempfile.TemporaryDirectory() as directory:
         data = [] if any(flag.startswith("--data-dir") for flag in flags) else ["--data-dir", directory]
-        with Process("dev", [binary, "dev", "--listen", "127.0.0.1:0", *data, *flags]) as server:
+        with Process("dev", [binary, "dev", "--listen", address, *data, *flags]) as server:
             yield Cluster(binary, server.wait_ready(), {"dev": server})
 
 
 @contextmanager
-def separate(binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0) -> Iterator[Cluster]:
-    """Runs each server in its own process, with temporary data. The servers have names such as broker-1."""
-    addresses = free_addresses(controllers)
+def separate(
+    binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False
+) -> Iterator[Cluster]:
+    """Runs each server in its own process, with temporary data. The servers have names such as broker-1.
+
+    A broker keeps its address through a restart. With `hidden`, it advertises an address that refuses connections.
+    """
+    addresses = free_addresses(controllers + brokers)
+    addresses, bootstrap = addresses[:controllers], addresses[controllers:]
     voters = ",".join(f"{node}@{address}" for node, address in enumerate(addresses, 1))
-    client_of_controllers = ["--listen", "127.0.0.1:0", "--controllers", ",".join(addresses)]
+    client_of_controllers = ["--controllers", ",".join(addresses)]
     servers: dict[str, Process] = {}
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
 
@@ -142,12 +173,13 @@ def separate(binary: Path, *, controllers: int = 1, brokers: int = 1, coordinato
             start("controller", node, "--listen", address, "--voters", voters, *replicas)
         for server in servers.values():
             server.wait_ready()
-        bootstrap = [
-            start("broker", node, "--internal-listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
-            for node in range(1, brokers + 1)
-        ]
+        for node, address in enumerate(bootstrap, 1):
+            flags = ["--listen", address, "--internal-listen", "127.0.0.1:0", *client_of_controllers]
+            if hidden:
+                flags += ["--advertise", stack.enter_context(closed_address())]
+            start("broker", node, *flags).wait_ready()
         for node in range(1, coordinators + 1):
-            start("coordinator", node, *client_of_controllers).wait_ready()
+            start("coordinator", node, "--listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
         yield Cluster(binary, ",".join(bootstrap), servers)
 
 

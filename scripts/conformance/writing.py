@@ -1,0 +1,153 @@
+"""Scenarios of producers, readers and topics."""
+
+import signal
+import time
+from contextlib import suppress
+from threading import Thread
+
+import servers
+
+from .drivers import ROOT, Failure, Json, encode, message, wait_for
+from .trial import Trial, expect
+
+
+def fields(trial: Trial) -> None:
+    """Null, empty and binary fields survive."""
+    trial.create_topic()
+    headers = [["a", None], ["a", encode(b"")], ["grüße", encode(b"\x00\xff")]]
+    sent = [
+        message(None, None),
+        message(b"", b""),
+        message(bytes(range(256)), b"\xff\x00", headers=headers, timestamp_ms=1_700_000_000_123),
+        message(None, "key"),
+    ]
+    offsets = {event["number"]: event["offset"] for event in trial.produce(sent).events("written")}
+    expect(offsets, {0: 0, 1: 1, 2: 2, 3: 3}, "offsets")
+    expect(trial.stored("%K/%S"), ["-1/-1", "0/0", "2/256", "3/-1"], "stored lengths")
+    for driver, kind in (trial.start("read").finish(), "record"), (trial.start("consume", loop=True), "finished"):
+        records = driver.wait(kind, len(sent))
+        expect([{name: one[name] for name in given} for one, given in zip(records, sent)], sent, "records")
+
+
+def keys(trial: Trial) -> None:
+    """Keys get the partitions of the test vectors."""
+    trial.create_topic("--partitions 12")
+    lines = (ROOT / "clients/partitioner-vectors.csv").read_text().splitlines()[1:]
+    vectors = [(bytes.fromhex(key), int(partition)) for key, _, _, partition, _ in (line.split(",") for line in lines)]
+    trial.produce(message(str(number), key) for number, (key, _) in enumerate(vectors))
+    expected = [f"{number}:{partition}" for number, (_, partition) in enumerate(vectors)]
+    expect(sorted(trial.stored("%s:%p")), sorted(expected), "partitions")
+
+
+def lost_answer(trial: Trial) -> None:
+    """A record whose answer is lost is written once, also if the topic grows meanwhile."""
+    trial.create_topic("--partitions 2")
+    proxy, values = trial.proxy(), [str(number) for number in range(40)]
+    producer = trial.start("produce", proxy.address)
+    producer.send(message(value, value) for value in values[:20])
+    producer.wait("written", 20)
+    proxy.drop_answers()
+    producer.send(message(value, value) for value in values[20:])
+    wait_for("the broker has records without an answer", lambda: len(trial.stored()) > 20)
+    trial.cluster.run(f"topic alter {trial.name} --partitions 5")
+    proxy.reset()
+    reported = [f"{one['number']}:{one['partition']}:{one['offset']}" for one in producer.finish().events("written")]
+    expect(len(reported), len(values), "acknowledged records")
+    expect(sorted(trial.stored("%s:%p:%o")), sorted(reported), "stored records")
+
+
+def dead_address(trial: Trial) -> None:
+    """The first address is dead, and the advertised ones are closed."""
+    trial.create_topic("--partitions 3")
+    address = f"{trial.stack.enter_context(servers.closed_address())},{trial.stage.address}"
+    values = sorted(str(number) for number in range(30))
+    trial.produce((message(value, value) for value in values), address=address)
+    expect(sorted(trial.start("read", address).finish().values("record")), values, "read records")
+    consumer = trial.start("consume", address)
+    consumer.wait("finished", len(values))
+    expect(sorted(consumer.stop().values()), values, "handled records")
+
+
+def cluster_down(trial: Trial) -> None:
+    """While the cluster is down, the buffer is bounded and records fail in time. Afterwards the producer goes on."""
+    trial.create_topic()
+    size, buffer_bytes = 10_000, 1 << 20
+    options: Json = {"buffer_bytes": buffer_bytes, "delivery_timeout_ms": 6_000}
+    single, bulk = trial.start("produce", **options), trial.start("produce", bulk=True, **options)
+    for producer in (single, bulk):
+        producer.send([message("before")])
+    single.wait("written")
+    wait_for("both have written", lambda: len(trial.stored()) == 2)
+    server = trial.cluster.servers["dev"]
+    trial.together(lambda: server.stop(signal.SIGKILL))
+
+    def flood() -> None:
+        # The driver ends at its first failure.
+        with suppress(OSError, ValueError):
+            for _ in range(1_000):
+                bulk.send([message(b"x" * size)])
+
+    Thread(target=flood, daemon=True).start()
+    began = time.time()
+    single.send([message("during")])
+    expect(single.wait("failed")[0]["retriable"], True, "the failure is retriable")
+    bulk.wait_until("it has filled its buffer", lambda: len(bulk.events("accepted")) * size > buffer_bytes / 2)
+    # Room comes only when records time out.
+    early = [event for event in bulk.events("accepted") if event["time_ms"] < began * 1000 + 4_000]
+    if len(early) * size > buffer_bytes + 2 * size:
+        raise Failure(f"a buffer of {buffer_bytes} bytes took {len(early)} records of {size} bytes")
+    bulk.kill()
+    trial.together(server.restart)
+    single.send([message("after")])
+    single.wait("written", 2)
+    expect(trial.stored(), ["before", "before", "after"], "stored records")
+
+
+def too_large(trial: Trial) -> None:
+    """A record that is too large fails alone."""
+    trial.create_topic("--config max.message.bytes=20000")
+    sizes = [10, 10, 30_000, 10, 15_000, 15_000, 2_000_000, 10]
+    producer = trial.produce(message(b"x" * size) for size in sizes)
+    failed = sorted((one["number"], one["code"], one["retriable"]) for one in producer.events("failed"))
+    expect(failed, [(2, "MESSAGE_TOO_LARGE", False), (6, "MESSAGE_TOO_LARGE", False)], "failures")
+    expect(trial.stored("%S"), [str(size) for size in sizes if size < 20_000], "stored sizes")
+    unobserved = trial.start("produce", bulk=True)
+    unobserved.send([message(b"x" * 30_000)])
+    expect(unobserved.error()["code"], "MESSAGE_TOO_LARGE", "the error of the flush")
+
+
+def recreated_topic(trial: Trial) -> None:
+    """A producer and a consumer go on in a topic that was deleted and created again."""
+    trial.create_topic()
+    producer, consumer = trial.start("produce"), trial.start("consume")
+    producer.send(message(f"old {number}") for number in range(3))
+    consumer.wait("finished", 3)
+    producer.wait("written", 3)
+    trial.cluster.run(f"topic delete {trial.name}")
+    trial.create_topic()
+    producer.send([message("new")])
+    expect(producer.finish().events("failed"), [], "failures")
+    consumer.wait("finished", 4)
+    expect(consumer.stop().values(), ["old 0", "old 1", "old 2", "new"], "handled records")
+
+
+def reader(trial: Trial) -> None:
+    """A reader starts at an offset or at a time, and omits aborted transactions."""
+    trial.create_topic()
+    now = round(time.time() * 1000)
+    trial.produce(message(str(number), timestamp_ms=now + number * 1000) for number in range(4))
+    trial.start("transactions").finish()
+    wait_for("the commit is visible", lambda: "committed" in trial.stored())
+    expect(trial.start("read", offset=3).finish().values("record"), ["3", "committed"], "from an offset")
+    expect(trial.start("read", time_ms=now + 1500).finish().values("record"), ["2", "3", "committed"], "from a time")
+    expect(trial.start("read", time_ms=now + 10**9).finish().values("record"), [], "from a later time")
+    trial.cluster.run(f"topic trim {trial.name} --offset 2")
+    expect(trial.start("read", offset=1).error()["code"], "OFFSET_OUT_OF_RANGE", "from a deleted offset")
+
+
+def topics(trial: Trial) -> None:
+    """Topics are created, listed, described and deleted."""
+    [seen] = trial.start("topics").finish().events("topics")
+    expected = {"partitions": 3, "retention": "3600000", "listed": True, "second_creation": "TOPIC_ALREADY_EXISTS"}
+    expect({name: seen[name] for name in expected}, expected, "the topic")
+    wait_for("the topic is deleted", lambda: trial.name not in trial.cluster.run("topic list").split())

@@ -1,0 +1,330 @@
+//! The driver of the conformance suite for the Rust SDK. `docs/guides/clients.md` describes the jobs and the
+//! events. The SDK has no handlers, so this program retries failed records itself, as an application does.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::trace::SdkTracerProvider;
+use serde_json::{Value, json};
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
+use thalweg_client::trace::opentelemetry::{Context, global};
+use thalweg_client::{
+    Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
+    DeliveryError, Header, Isolation, NewTopic, Offset, OffsetReset, PartitionId, ProducerConfig,
+    ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token,
+    TransactionError, TransactionalProducer, trace,
+};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+
+/// How often a record that fails is handled.
+const ATTEMPTS: usize = 3;
+
+/// The fields of the events `error` and `failed`.
+struct Failure(Value);
+
+macro_rules! failure_from {
+    ($($error:ty),*) => {$(
+        impl From<$error> for Failure {
+            fn from(error: $error) -> Failure {
+                let code = error.code().map(|code| code.to_string());
+                Failure(json!({"code": code, "retriable": error.retriable(), "message": error.to_string()}))
+            }
+        }
+    )*};
+}
+failure_from!(ClientError, CommitError, ConsumerError, DeliveryError, ReadError, SendError, TransactionError);
+
+/// The job, and the client that runs it.
+struct Driver {
+    job: Value,
+    client: Client,
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::WARN).init();
+    let job = serde_json::from_str(&std::env::args().nth(1).expect("a job")).expect("a job in JSON");
+    let Err(Failure(failure)) = run(job).await else { return ExitCode::SUCCESS };
+    emit("error", failure);
+    ExitCode::FAILURE
+}
+
+async fn run(job: Value) -> Result<(), Failure> {
+    let traced = job["trace_id"].as_str().and_then(|id| trace::parse(&format!("00-{id}-{:016x}-01", 1), ""));
+    if traced.is_some() {
+        global::set_tracer_provider(SdkTracerProvider::builder().build());
+        global::set_text_map_propagator(TraceContextPropagator::new());
+    }
+    let context = traced.map(|span| Context::new().with_remote_span_context(span)).unwrap_or_default();
+    let mut config = ClientConfig::from(job["addresses"].as_str().expect("addresses"));
+    config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(|file| Tls::new(file).expect("a CA"));
+    config.token =
+        std::env::var_os("THALWEG_TOKEN_FILE").map(|file| Token::from_file(file).expect("a token"));
+    let driver = Driver { job, client: Client::connect(config).await? };
+    match driver.text("job") {
+        "produce" => driver.produce().with_context(context).await,
+        "consume" => driver.consume().await,
+        "transform" => driver.transform().await,
+        "transactions" => driver.transactions().await,
+        "read" => driver.read().await,
+        "topics" => driver.topics().await,
+        other => panic!("there is no job {other}"),
+    }
+}
+
+fn emit(event: &str, mut fields: Value) {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
+    (fields["event"], fields["time_ms"]) = (event.into(), (now.as_millis() as u64).into());
+    println!("{fields}");
+}
+
+fn describe<'a>(
+    (partition, offset, timestamp): (PartitionId, Offset, Timestamp),
+    (key, value): (Option<&[u8]>, Option<&[u8]>),
+    headers: impl Iterator<Item = Header<'a>>,
+) -> Value {
+    let encode = |data: Option<&[u8]>| data.map(|data| BASE64_STANDARD.encode(&data[..data.len().min(1000)]));
+    let headers: Vec<Header> = headers.collect();
+    let parent = headers.iter().find(|header| header.key == trace::TRACEPARENT.as_bytes());
+    let span = parent.and_then(|header| trace::parse_bytes(header.value?, b""));
+    let headers: Vec<_> =
+        headers.iter().map(|one| (String::from_utf8_lossy(one.key), encode(one.value))).collect();
+    json!({
+        "partition": partition.get(), "offset": offset.get(), "timestamp_ms": timestamp.0, "key": encode(key),
+        "value": encode(value), "headers": headers, "trace_id": span.map(|span| span.trace_id().to_string()),
+    })
+}
+
+fn headers_of(record: &ConsumerRecord) -> impl Iterator<Item = Header<'_>> {
+    record.headers.iter().map(|header| Header { key: &header.key, value: header.value.as_deref() })
+}
+
+/// Returns whether the record was handled.
+async fn handle(record: &ConsumerRecord) -> bool {
+    let position = (record.partition, record.offset, record.timestamp);
+    let fields = describe(position, (record.key.as_deref(), record.value.as_deref()), headers_of(record));
+    emit("began", fields.clone());
+    let text = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
+    match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        ["fail", ..] => return false,
+        ["sleep", ms, ..] => {
+            tokio::time::sleep(Duration::from_millis(ms.parse().expect("milliseconds"))).await
+        }
+        _ => {}
+    }
+    emit("finished", fields);
+    true
+}
+
+/// Registers for SIGTERM at once.
+fn terminated() -> impl Future<Output = Option<()>> {
+    let mut signals = signal(SignalKind::terminate()).expect("signals can be watched");
+    async move { signals.recv().await }
+}
+
+impl Driver {
+    fn text(&self, name: &str) -> &str {
+        self.job[name].as_str().unwrap_or_default()
+    }
+
+    fn time(&self, name: &str) -> Option<Duration> {
+        self.job[name].as_u64().map(Duration::from_millis)
+    }
+
+    async fn produce(&self) -> Result<(), Failure> {
+        let mut config = ProducerConfig::default();
+        config.buffer_memory =
+            self.job["buffer_bytes"].as_u64().map_or(config.buffer_memory, |bytes| bytes as usize);
+        if let Some(timeout) = self.time("delivery_timeout_ms") {
+            (config.delivery_timeout, config.request_timeout) = (timeout, timeout / 2);
+        }
+        let (producer, mut reports) = (self.client.producer(config).await?, JoinSet::new());
+        let decode = |text: &Value| text.as_str().map(|text| BASE64_STANDARD.decode(text).expect("base64"));
+        let next_line = || tokio::task::block_in_place(|| std::io::stdin().lines().next());
+        for (number, line) in std::iter::from_fn(next_line).enumerate() {
+            let given: Value = serde_json::from_str(&line.expect("a line")).expect("a message in JSON");
+            let pairs = given["headers"].as_array().expect("headers").iter();
+            let pairs: Vec<_> =
+                pairs.map(|pair| (pair[0].as_str().expect("a name"), decode(&pair[1]))).collect();
+            let headers: Vec<_> = pairs
+                .iter()
+                .map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() })
+                .collect();
+            let (key, value) = (decode(&given["key"]), decode(&given["value"]));
+            let record = ProducerRecord {
+                key: key.as_deref(),
+                value: value.as_deref(),
+                headers: &headers,
+                timestamp: given["timestamp_ms"].as_i64().map(Timestamp),
+                ..ProducerRecord::new(self.text("topic"))
+            };
+            let delivery = producer.send(record).await;
+            if self.job["bulk"] == true {
+                delivery?;
+                emit("accepted", json!({}));
+                continue;
+            }
+            reports.spawn(async move {
+                let (event, mut fields) = match async { Ok::<_, Failure>(delivery?.await?) }.await {
+                    Ok(at) => {
+                        ("written", json!({"partition": at.partition.get(), "offset": at.offset.get()}))
+                    }
+                    Err(Failure(failure)) => ("failed", failure),
+                };
+                fields["number"] = number.into();
+                emit(event, fields);
+            });
+        }
+        reports.join_all().await;
+        producer.flush().await?;
+        producer
+            .first_failure()
+            .filter(|_| self.job["bulk"] == true)
+            .map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    fn join(&self, commits: bool) -> Result<Consumer, Failure> {
+        let reset = if self.job["latest"] == true { OffsetReset::Latest } else { OffsetReset::Earliest };
+        let mut config =
+            ConsumerConfig::new(self.text("group")).offset_reset(reset).enable_auto_commit(commits);
+        config.isolation = Isolation::ReadCommitted;
+        config.instance_id = self.job["instance_id"].as_str().map(str::to_owned);
+        config.auto_commit_interval = self.time("commit_interval_ms").unwrap_or(config.auto_commit_interval);
+        config.max_poll_interval = self.time("job_timeout_ms").unwrap_or(config.max_poll_interval);
+        config.session_timeout = self.time("session_timeout_ms").unwrap_or_default();
+        config.max_poll_records = 50;
+        let mut consumer = self.client.consumer(config)?;
+        consumer.subscribe([self.text("topic")])?;
+        Ok(consumer)
+    }
+
+    async fn consume(&self) -> Result<(), Failure> {
+        let (mut stop, mut consumer) = (pin!(terminated()), self.join(true)?);
+        loop {
+            let record = tokio::select! {
+                biased;
+                _ = &mut stop => return Ok(consumer.close().await?),
+                record = consumer.next() => record?,
+            };
+            if let Err(failure) = self.retry(&record).await {
+                // Otherwise `close` commits the record.
+                consumer.seek(&record.at(), Start::Offset(record.offset)).await?;
+                consumer.commit().await?;
+                consumer.close().await?;
+                return Err(failure);
+            }
+        }
+    }
+
+    async fn retry(&self, record: &ConsumerRecord) -> Result<(), Failure> {
+        for _ in 0..if self.job["loop"] == true { 1 } else { ATTEMPTS } {
+            if handle(record).await {
+                return Ok(());
+            }
+        }
+        let Some(topic) = self.job["dead_letter"].as_str() else {
+            return Err(Failure(json!({"code": "HANDLER_FAILED"})));
+        };
+        let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+        let origin = [
+            ("thalweg-dead-letter-topic", record.topic.as_str()),
+            ("thalweg-dead-letter-partition", &partition),
+            ("thalweg-dead-letter-offset", &offset),
+            ("thalweg-dead-letter-error", "on purpose"),
+        ];
+        let origin = origin.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        let headers: Vec<_> = headers_of(record).chain(origin).collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let producer = self.client.producer(ProducerConfig::default()).await?;
+        producer
+            .send(ProducerRecord { key, value, headers: &headers, ..ProducerRecord::new(topic) })
+            .await?
+            .await?;
+        Ok(())
+    }
+
+    async fn transform(&self) -> Result<(), Failure> {
+        let mut producer = self.client.transactional_producer(self.text("transactional_id")).await?;
+        let (mut stop, mut consumer) = (pin!(terminated()), self.join(false)?);
+        loop {
+            let records = tokio::select! {
+                biased;
+                _ = &mut stop => return Ok(consumer.close().await?),
+                records = consumer.poll(Duration::from_secs(1)) => records?,
+            };
+            match self.copy(&mut producer, &consumer, &records).await {
+                Err(error) if error.retriable() => consumer.seek_to_committed(),
+                outcome => outcome?,
+            }
+        }
+    }
+
+    async fn copy(
+        &self,
+        producer: &mut TransactionalProducer,
+        consumer: &Consumer,
+        records: &[ConsumerRecord],
+    ) -> Result<(), TransactionError> {
+        let mut transaction = producer.begin().await?;
+        for record in records {
+            let copy = Record::new(self.text("to")).partition(record.partition.get());
+            transaction.send(copy.value(record.value.as_deref().unwrap_or_default())).await?;
+            handle(record).await;
+        }
+        transaction.send_offsets(consumer).await?;
+        transaction.commit().await
+    }
+
+    async fn transactions(&self) -> Result<(), Failure> {
+        let mut producer = self.client.transactional_producer(self.text("group")).await?;
+        for value in ["aborted", "committed"] {
+            let mut transaction = producer.begin().await?;
+            transaction.send(Record::new(self.text("topic")).value(value)).await?.await?;
+            if value == "aborted" { transaction.abort().await? } else { transaction.commit().await? }
+        }
+        Ok(())
+    }
+
+    async fn read(&self) -> Result<(), Failure> {
+        let (topic, isolation, admin) = (self.text("topic"), Isolation::ReadCommitted, self.client.admin());
+        let at_offset = self.job["offset"].as_i64().map(|offset| Start::Offset(Offset(offset)));
+        let at_time = self.job["time_ms"].as_i64().map(|ms| Start::Timestamp(Timestamp(ms)));
+        for partition in self.client.metadata(topic).await?.partitions.iter().map(|one| one.partition) {
+            let end = admin.offset_with(topic, partition, Start::Latest, isolation).await?;
+            let mut reader = self.client.reader(ReaderConfig::default().isolation(isolation)).await?;
+            reader.assign(topic, partition, at_offset.or(at_time).unwrap_or(Start::Earliest)).await?;
+            while reader.position(topic, partition).is_some_and(|position| position < end) {
+                // The position also moves without records, at the end of a transaction.
+                let Ok(chunk) = tokio::time::timeout(Duration::from_millis(200), reader.next()).await else {
+                    continue;
+                };
+                let (chunk, mut scratch) = (chunk?, Vec::new());
+                let mut records = chunk.records(&mut scratch);
+                while let Some(record) = records.next_record() {
+                    let record = record.expect("the record is intact");
+                    let position = (partition, record.offset, record.timestamp);
+                    emit("record", describe(position, (record.key, record.value), record.headers.iter()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn topics(&self) -> Result<(), Failure> {
+        let (name, admin) = (self.text("topic"), self.client.admin());
+        admin.create_topic(NewTopic::new(name).partitions(3).config("retention.ms", "3600000")).await?;
+        let second = admin.create_topic(NewTopic::new(name)).await.err().and_then(|error| error.code());
+        let topic = admin.describe_topics(&[name.to_owned()]).await?.remove(0);
+        let is_listed = admin.list_topics().await?.iter().any(|listed| listed.name == name);
+        let fields = json!({
+            "partitions": topic.partitions.len(), "retention": topic.configs["retention.ms"], "listed": is_listed,
+            "second_creation": second.map(|code| code.to_string()),
+        });
+        emit("topics", fields);
+        Ok(admin.delete_topic(name).await?)
+    }
+}
