@@ -9,6 +9,7 @@ use crate::checkpoint::{
 };
 use crate::committer::Committer;
 use crate::config::LogConfig;
+use crate::data_dir;
 use crate::error::{OpenError, StorageError};
 use crate::journal::{JournalContent, JournaledRecords};
 use crate::log::{Log, OpenLog};
@@ -17,6 +18,7 @@ use crate::partition_metadata;
 use crate::pool::{BufferPool, Memory};
 use crate::segment::{LOG_EXTENSION, Location};
 use crate::set_aside::{self, Note};
+use crate::state_file::StateFileError;
 use crate::storage::{OpenMode, Storage};
 use crate::tail::TailBudget;
 use std::collections::{BTreeMap, BTreeSet};
@@ -367,6 +369,25 @@ impl Opener<'_> {
         ends
     }
 
+    /// Sets a folder aside whose topic nobody knows: it may be a deleted topic with the same name. The partition then
+    /// counts as one whose folder is missing.
+    fn set_aside(
+        &self,
+        partition: &TopicPartition,
+        folder: &Path,
+        cause: &StateFileError,
+    ) -> Result<(), OpenError> {
+        let (storage, data_dir) = (&**self.storage, self.dir.path());
+        // After a crash, the next start would take the renamed folder for that of a deleted partition.
+        if self.missing(&[]).contains_key(partition) {
+            data_dir::mark_damaged(storage, data_dir)?;
+        }
+        let path = data_dir.join(set_aside::folder_name(partition, i128::from(self.now.0).to_be_bytes()));
+        storage.rename(folder, &path).map_err(|err| StorageError::io("rename", folder, err))?;
+        tracing::error!(%partition, path = %path.display(), error = %cause, "a folder whose topic is not known is set aside");
+        Ok(storage.sync_dir(data_dir).map_err(|err| StorageError::io("sync", data_dir, err))?)
+    }
+
     /// Opens the log in a folder. `None` if the folder has none.
     fn open(&self, name: &str) -> Result<Option<(TopicPartition, Arc<Log>)>, OpenError> {
         let Opener { storage, dir, memory, now, config_for, .. } = self;
@@ -389,6 +410,8 @@ impl Opener<'_> {
                 storage.remove_dir_all(&path).map_err(|err| StorageError::io("remove", &path, err))?;
                 return Ok(None);
             }
+            Err(err) if err.is_corrupt() && (dir.is_foreign)(&partition, None) => None,
+            Err(err) if err.is_corrupt() => return self.set_aside(&partition, &path, &err).map(|()| None),
             read => read?,
         };
         if (dir.is_foreign)(&partition, topic_id) {

@@ -320,6 +320,20 @@ fn no_damage_of_any_file_changes_what_readers_and_the_cleaner_see() {
 }
 
 #[test]
+fn a_folder_with_an_unreadable_id_of_an_unknown_topic_is_kept_and_counts_as_missing() {
+    let stored = Stored::new(false, Stop::Orderly);
+    let sim = stored.disk();
+    sim.cut(&folder().join("partition.metadata"), 30).unwrap();
+    let settings = manager_config(&[DIR.into()]);
+    let manager = LogManager::open(Arc::new(sim), settings, NOW, &|_| stored.config.clone()).unwrap();
+    let segments = stored.files.iter().filter(|(name, _)| name.ends_with(".log"));
+    let kept: Vec<_> = manager.set_aside().iter().map(|folder| folder.log_bytes as usize).collect();
+    assert_eq!(kept, [segments.map(|(_, content)| content.len()).sum::<usize>()]);
+    let log = manager.get_or_create(&tp("t", 0), Some(TOPIC_ID), stored.config.clone(), NOW).unwrap();
+    assert_eq!((log.log_end_offset(), log.is_incomplete()), (Offset::ZERO, true));
+}
+
+#[test]
 fn an_index_that_changes_under_a_running_log_is_built_again() {
     let stored = Stored::new(false, Stop::Orderly);
     let expected = answers(&open(stored.disk(), &stored.config), false);
