@@ -286,21 +286,25 @@ impl Log {
     ) -> Result<Option<SegmentRead>, ReadError> {
         let size = segment.size();
         if let Some(position) = self.take_hint(generation, segment.base(), from)
-            && let Some(found) = self.read_batches(segment, position, size, from, limits, generation)?
+            && let Some(found) =
+                self.read_batches(segment, (position, from), size, from, limits, generation)?
         {
             return Ok(Some(found));
         }
         match segment.locate(from)? {
-            Some(batch) => self.read_batches(segment, batch.position, size, from, limits, generation),
+            Some(batch) => {
+                self.read_batches(segment, (batch.position, segment.base()), size, from, limits, generation)
+            }
             None => Ok(None),
         }
     }
 
-    /// Reads batches at a byte position. `None` if no batch that ends at or after `from` begins there.
+    /// Reads batches at a byte position. The records before that position end at `least`. `None` if no batch that ends
+    /// at or after `from` begins there.
     fn read_batches(
         &self,
         segment: &Segment,
-        position: u64,
+        (position, least): (u64, Offset),
         size: u64,
         from: Offset,
         limits: &Limits,
@@ -317,6 +321,11 @@ impl Log {
             let Ok(first) = BatchHeader::parse(bytes) else { return Ok(None) };
             if first.last_offset() < from || first.size() > available {
                 return Ok(None);
+            }
+            if first.base_offset < least {
+                let (first, last) = (first.base_offset, first.last_offset());
+                let reason = BatchError::OutOfPlace { first, last, from: least, to: Offset(i64::MAX) };
+                return Err(segment.scan_error(ScanError::Bad { position, reason }));
             }
             let CheckedBatches { end, next_offset, last_epoch, attributes, is_after_gap, damage } =
                 check_batches(bytes, from, limits, segment.verified(), position);

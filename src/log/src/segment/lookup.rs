@@ -176,8 +176,12 @@ impl Segment {
         let mut index = SegmentIndex::empty(&self.location.dir, self.base);
         let file = self.open_file()?;
         let mut scan = BatchScan::headers(&*file, 0, self.size());
+        let mut least = self.base;
         while let Some(batch) = scan.next().map_err(|err| self.scan_error(err))? {
-            index.note(&batch, self.base, self.index_interval);
+            // A batch that overlaps the one before it gets no entry. A search then passes both, and finds the damage.
+            let interval = if batch.header.base_offset < least { u64::MAX } else { self.index_interval };
+            index.note(&batch, self.base, interval);
+            least = batch.header.next_offset();
         }
         Ok(index)
     }

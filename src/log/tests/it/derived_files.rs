@@ -333,6 +333,49 @@ fn a_folder_with_an_unreadable_id_of_an_unknown_topic_is_kept_and_counts_as_miss
     assert_eq!((log.log_end_offset(), log.is_incomplete()), (Offset::ZERO, true));
 }
 
+/// The checksum of a batch does not cover its offset, its length and its leader epoch.
+#[test]
+fn the_scan_finds_each_flipped_bit_before_the_checksum_of_a_batch() {
+    let mut missed = Vec::new();
+    // With the short interval, most batches have an entry in the index.
+    for (records, index_interval_bytes) in [(1, 50), (1, 4096), (3, 50), (3, 4096)] {
+        let config = LogConfig { index_interval_bytes, segment_bytes: 600, ..small() };
+        let server = open(SimStorage::new(3), &config);
+        server.log.begin_epoch(LeaderEpoch(1), LogMode::Leading).unwrap();
+        let rows: Vec<_> = (0..records).map(|_| row("k", Some("v"))).collect();
+        for _ in 0..20 {
+            let batch = keyed(&rows, NOW, Compression::None, ProducerStamp::NONE);
+            server.log.append_as_leader(&batch, LeaderEpoch(1), NOW).unwrap();
+        }
+        server.commit();
+        server.manager.close(None).unwrap();
+        let (name, content) = files(&server).into_iter().find(|(name, _)| name.ends_with(".log")).unwrap();
+        let mut start = 0;
+        for batch in BatchIter::new(&content) {
+            for (byte, bit) in (0..17).flat_map(|byte| [0, 1, 7].map(|bit| (byte, bit))) {
+                let sim = SimStorage::new(4);
+                sim.restore(&server.sim.copy());
+                sim.flip_bit(&folder().join(&name), start + byte, bit).unwrap();
+                let damaged = open(sim, &config);
+                damaged.log.set_high_watermark(damaged.log.log_end_offset());
+                let mut from = Offset::ZERO;
+                while let Some((next, _)) = damaged.log.verify(from, 1 << 20) {
+                    from = next;
+                }
+                missed.extend(damaged.log.damaged().is_empty().then_some((
+                    records,
+                    index_interval_bytes,
+                    start,
+                    byte,
+                    bit,
+                )));
+            }
+            start += batch.unwrap().header.size() as u64;
+        }
+    }
+    assert_eq!(missed, []);
+}
+
 #[test]
 fn an_index_that_changes_under_a_running_log_is_built_again() {
     let stored = Stored::new(false, Stop::Orderly);
