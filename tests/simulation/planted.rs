@@ -47,14 +47,17 @@ pub fn seed_of(bug: Bug) -> u64 {
     match bug {
         Bug::MarkerBeforeDecision => 22,
         Bug::CommitBeforeDurable => 11,
-        Bug::WriteWithoutJoining => 9,
+        Bug::WriteWithoutJoining => 15,
+        Bug::UnfencedOwner => 7,
+        Bug::AckBeforeSync => 4,
         Bug::HighWatermarkAhead => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
-        | Bug::UnfencedOwner
         | Bug::TrustsAbortIndex
         | Bug::MoveBeforeGivenBack
-        | Bug::AckBeforeSync => 2,
+        | Bug::NextMarkerDecides
+        | Bug::LostMarkerStays
+        | Bug::TopicKnownByName => 2,
         _ => 1,
     }
 }
