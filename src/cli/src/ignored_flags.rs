@@ -42,12 +42,6 @@ const RULES: &[(&str, &str, When)] = &[
     (BROKERS, "oidc_issuer", When::Off("access_control")),
     (BROKERS, "oidc_providers", When::Off("access_control")),
     (BROKERS, "oidc_audience", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_principal_claim", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_groups_claim", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_discovery_url", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_keys_file", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_ca_file", When::Without("oidc_issuer")),
-    (BROKERS, "oidc_token_file", When::Without("oidc_issuer")),
 ];
 
 /// One sentence for each flag on the command line that has no effect.
@@ -128,7 +122,7 @@ mod tests {
             ("--token-file t dev", "--token-file has no effect in a server"),
             ("dev --profile p", "--profile has no effect in a server"),
             ("dev --admin-token-file t", "--admin-token-file has no effect with --access-control off"),
-            ("dev --oidc-keys-file k", "--oidc-keys-file has no effect without --oidc-issuer"),
+            ("dev --oidc-audience a", "--oidc-audience has no effect without --oidc-issuer"),
         ] {
             assert_eq!(warnings(line), [warning]);
         }
