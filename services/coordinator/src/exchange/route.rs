@@ -78,7 +78,7 @@ pub fn dispatch(
         let call = node.next_call();
         match what {
             ParsedCall::OfGroup(group, what) => {
-                let shard = shard_of(&group, shards);
+                let shard = shard_for(group.as_str(), shards);
                 queue.add_call(id, ShardId::Groups(shard), call);
                 let responder = match &what {
                     ShardCall::DescribeGroup(_) => complete_description(node, responder),
@@ -91,7 +91,7 @@ pub fn dispatch(
                 by_shard.entry(shard).or_default().push(Call { id: call, what, responder, until });
             }
             ParsedCall::OfTransaction(of, what) => {
-                let shard = shard_of(&of, transaction_shards);
+                let shard = shard_for(of.as_str(), transaction_shards);
                 queue.add_call(id, ShardId::Transactions(shard), call);
                 let trace_context = trace_context.filter(|_| node.tracing.propagates());
                 let what = TransactionCall::OfId(of, what.traced(trace_context));
@@ -125,6 +125,12 @@ pub fn dispatch(
     for (shard, calls) in cancelled {
         node.cancel(shard, calls);
     }
+}
+
+/// The shard of an id. Without shards in the metadata, it is one that never exists, so that the call is refused: the
+/// topic may have been created since the metadata was read, and its first shard must not get all ids.
+fn shard_for(id: &str, shards: i32) -> PartitionId {
+    if shards > 0 { shard_of(id, shards) } else { PartitionId(-1) }
 }
 
 /// Sends calls to a shard. Refuses them if the shard is not served here.
@@ -273,4 +279,14 @@ fn complete_description(node: &Arc<Node>, responder: Responder) -> Responder {
         responder.send(told);
     });
     intercepted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_has_no_shard_while_the_metadata_lacks_the_topic() {
+        assert_eq!((shard_for("a", 50), shard_for("a", 0)), (PartitionId(47), PartitionId(-1)));
+    }
 }
