@@ -142,4 +142,5 @@ else:
         self.assertRaisesRegex(TypeError, "linger_ms", self.client.producer, self.topic, linger_ms=1)
         self.assertRaisesRegex(ValueError, "datetime", self.client.read, self.topic, start=time.time())
         self.assertRaisesRegex(ValueError, "dead-letter", consumer.run, print, dead_letter=self.topic)
+        self.assertRaisesRegex(ValueError, "no effect", thalweg.Client, tls=False, tls_ca_file="ca.crt")
         self.assertRaisesRegex(TypeError, "function", consumer.run, None)

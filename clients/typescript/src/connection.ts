@@ -196,7 +196,12 @@ function credentials(options: ClientOptions): grpc.ChannelCredentials {
     if (!text.includes("-----BEGIN ")) throw new TypeError(`${path} is not a PEM file`);
     return Buffer.from(text);
   };
-  if (options.tls === false) return grpc.credentials.createInsecure();
+  if (options.tls === false) {
+    if (options.tlsCaFile || options.tlsCertFile || options.tlsKeyFile) {
+      throw new TypeError("files for TLS have no effect with tls: false");
+    }
+    return grpc.credentials.createInsecure();
+  }
   const ca = pem(options.tlsCaFile ?? process.env.THALWEG_TLS_CA_FILE);
   const certificate = pem(options.tlsCertFile ?? process.env.THALWEG_TLS_CERT_FILE);
   const key = pem(options.tlsKeyFile ?? process.env.THALWEG_TLS_KEY_FILE);

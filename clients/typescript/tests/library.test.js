@@ -45,6 +45,7 @@ test("a send whose error is caught does not prevent the commit", async () => {
 test("mistakes are named", async () => {
   const consumer = client.consumer(topic, { group: topic });
   assert.throws(() => new Client({ bootstrap: "a:1" }), /addresses/);
+  assert.throws(() => new Client("a:1", { tls: false, tlsCaFile: "ca.crt" }), /no effect/);
   await assert.rejects(consumer.run({ eachMessage() {} }), /function/);
   await assert.rejects(consumer.run(console.log, { deadLetter: topic }), /dead-letter/);
   await assert.rejects(consumer.transform(client.producer(topic), console.log), /transactionalProducer/);

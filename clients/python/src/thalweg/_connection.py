@@ -175,6 +175,8 @@ def _tls(options: ClientOptions) -> grpc.ChannelCredentials | None:
         return text.encode()
 
     if options.get("tls") is False:
+        if any(value for name, value in options.items() if name.startswith("tls_")):
+            raise ValueError("files for TLS have no effect with tls=False")
         return None
     ca = pem(options.get("tls_ca_file"), "THALWEG_TLS_CA_FILE")
     certificate = pem(options.get("tls_cert_file"), "THALWEG_TLS_CERT_FILE")

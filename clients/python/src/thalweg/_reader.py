@@ -28,8 +28,8 @@ class Reader:
             raise ValueError(f'start must be "earliest", "latest", an offset or a datetime, not {self._start!r}')
         self._isolation = isolation(options.get("read_uncommitted", False))
         known = _admin.metadata(connection, topic)
-        self._topic_id, self._count = bytes.fromhex(known.topic_id), len(known.partitions)
-        partitions = options.get("partitions", range(self._count))
+        self._topic_id = bytes.fromhex(known.topic_id)
+        partitions = options.get("partitions", range(len(known.partitions)))
         self._ends = self._offsets(partitions, OFFSET_SPEC_LATEST) if options.get("until_end") else None
         self._follows_new_partitions = "partitions" not in options and self._ends is None
         self._looked_up_at = time.monotonic()
