@@ -226,27 +226,23 @@ impl Reporter {
     }
 
     fn update_set_aside_problems(&mut self, set_aside: &[SetAside]) {
-        let mut told: BTreeMap<String, (String, Vec<String>)> = BTreeMap::new();
+        let mut told: BTreeMap<String, Vec<&SetAside>> = BTreeMap::new();
         for one in set_aside {
-            let topic = one.partition.topic.to_string();
-            let entry = told.entry(one.partition.to_string()).or_insert((topic, Vec::new()));
-            entry.1.push(one.path.display().to_string());
+            told.entry(one.partition.to_string()).or_default().push(one);
         }
         let (problems, image) = (&self.node.engine.problems, self.node.engine.metadata.snapshot());
         for subject in self.reported_set_aside.iter().filter(|subject| !told.contains_key(*subject)) {
             problems.clear(ProblemKind::DataSetAside, subject);
         }
-        for (subject, (topic, paths)) in &told {
-            // The topic was created again, or it exists and only this part was set aside because the leader
-            // did not have it.
-            let new_name = if image.topic(topic).is_some() { " --as NEW-NAME" } else { "" };
+        for (subject, folders) in &told {
+            let paths: Vec<String> = folders.iter().map(|one| one.path.display().to_string()).collect();
             let message = format!(
                 "data of {subject} that the cluster no longer has is set aside in {}",
                 paths.join(" and ")
             );
-            let remedy = format!(
-                "take it back with \"thalweg cluster set-aside restore {topic}{new_name}\", or delete it with \"thalweg cluster set-aside delete {topic}\""
-            );
+            let topic = folders[0].partition.topic.as_str();
+            let has_topic_id = folders.iter().any(|one| one.topic_id.is_some());
+            let remedy = set_aside_remedy(topic, has_topic_id, image.topic(topic).is_some());
             problems.set(ProblemKind::DataSetAside, subject, message, remedy);
         }
         self.reported_set_aside = told.into_keys().collect();
@@ -278,5 +274,30 @@ impl Reporter {
         } else {
             problems.clear(ProblemKind::WaitingPartition, OTHERS);
         }
+    }
+}
+
+/// What a user can do with data of `topic` that is set aside. The commands know only folders that have a
+/// topic id. The name is in use if the topic was created again, or if only a part of it was set aside.
+fn set_aside_remedy(topic: &str, has_topic_id: bool, is_name_in_use: bool) -> String {
+    if !has_topic_id {
+        return "its topic id is unreadable; stop the broker, and delete the folder or take it back as the \
+                recovery guide says under \"Data that was set aside\""
+            .to_owned();
+    }
+    let new_name = if is_name_in_use { " --as NEW-NAME" } else { "" };
+    format!(
+        "take it back with \"thalweg cluster set-aside restore {topic}{new_name}\", or delete it with \"thalweg cluster set-aside delete {topic}\""
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_suggested_only_for_folders_that_they_know() {
+        assert!(set_aside_remedy("t", true, true).contains("set-aside restore t --as NEW-NAME"));
+        assert!(!set_aside_remedy("t", false, true).contains("thalweg cluster"));
     }
 }
