@@ -18,17 +18,17 @@ use tokio::time::Instant;
 const MIN_LEASE_TIME: Duration = Duration::from_secs(2);
 
 /// Asks the controllers for a new lease until there is one. Its epoch must be above `above`. `lease_over` is
-/// triggered when the shard has another lease, or another owner. `born` is when the present lease began.
+/// triggered when the shard has another lease, or another owner. It first asks a little after `since`.
 pub(super) async fn renew_lease(
     node: &Node,
     at: &TopicPartition,
     lease: &ShardLease,
     above: LeaseEpoch,
     lease_over: &Shutdown,
-    born: Instant,
+    since: Instant,
 ) {
     let asking = async {
-        tokio::time::sleep_until(born + MIN_LEASE_TIME).await;
+        tokio::time::sleep_until(since + MIN_LEASE_TIME).await;
         let mut backoff = node.config.intervals.backoff();
         loop {
             match ask(node, at, lease, above).await {

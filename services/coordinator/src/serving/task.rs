@@ -336,6 +336,7 @@ impl<M: HostedShard> Task<M> {
         M::mailboxes(&self.node).close(at.partition, epoch);
         // Set if this process needs another lease: the epoch above which it must be.
         let mut renew = None;
+        let mut since = self.born;
         match ended {
             Ended::Over(serving) => {
                 tracing::debug!(shard = %at, %epoch, "the shard's lease is over");
@@ -346,6 +347,10 @@ impl<M: HostedShard> Task<M> {
             }
             Ended::Write(WriteError::Fenced(error)) => {
                 tracing::info!(shard = %at, %epoch, %error, "another has the shard");
+                // Usually the metadata says so too in a moment. But a broker that has not noticed a restore
+                // of the controllers yet refuses a valid lease, so the controllers decide.
+                renew = Some(LeaseEpoch(0));
+                since = Instant::now();
             }
             Ended::Write(WriteError::Lost(error)) => {
                 tracing::error!(
@@ -373,7 +378,7 @@ impl<M: HostedShard> Task<M> {
         }
         if let Some(above) = renew {
             let LeasedShard { lease, lease_over, .. } = &self.shard;
-            renew_lease(&self.node, &at, lease, above, lease_over, self.born).await;
+            renew_lease(&self.node, &at, lease, above, lease_over, since).await;
         }
     }
 

@@ -165,6 +165,18 @@ async fn a_shard_ends_when_the_log_has_another_owner() {
     assert_eq!(peer.committed("g").await, Err(ErrorCode::NotCoordinator), "and stays so");
 }
 
+/// A broker refuses the lease if it still has the metadata from before a restore of the controllers.
+#[tokio::test]
+async fn a_lease_that_only_a_broker_takes_for_ended_is_renewed() {
+    let (fake, running, mut peer) = one_shard().await;
+    let before = fake.lease(0).epoch;
+    fake.refusals.lock().unwrap().push_back(ErrorCode::StaleCoordinatorEpoch);
+    assert_eq!(peer.commit("g", 5).await, Err(ErrorCode::NotCoordinator));
+    until(|| fake.lease(0).epoch > before).await;
+    running.serves(1).await;
+    peer.commit("g", 6).await.unwrap();
+}
+
 /// Refuses a write of the shard that serves "g". Returns the lease epochs of both shards before and after.
 async fn lose_a_write(level: u16) -> [(LeaseEpoch, LeaseEpoch); 2] {
     let fake = Fake::start_at_level(level, 2).await;
