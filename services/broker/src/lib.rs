@@ -2,9 +2,10 @@
 //! (`thalweg-partition`).
 //!
 //! ```text
-//!   grpc (decode, check rights, call, encode) ─► produce, read ─► thalweg-partition (replicas, replication, logs)
-//!               ├─► forward (to the leaders of partitions on other brokers)
-//!               └─► group, transaction ─► coordinator (calls to the coordinators)
+//!   grpc (decode, call, encode) ─► operations (rights, audit)
+//!                                    ├─► produce, read ─► thalweg-partition (replicas, replication, logs)
+//!                                    ├─► forward (to the leaders of partitions on other brokers)
+//!                                    └─► group, transaction ─► coordinator (calls to the coordinators)
 //!   controller (registration, heartbeats, ISR changes, reports) ─► the controllers
 //! ```
 #![forbid(unsafe_code)]
@@ -13,6 +14,7 @@ mod access;
 mod acks;
 mod broker;
 mod byte_budget;
+mod caller;
 mod clock_check;
 pub mod config;
 pub mod controller;
@@ -22,12 +24,14 @@ mod flush_times;
 mod forward;
 mod group;
 mod grpc;
+mod ignored;
+mod local;
 mod map_frames;
 mod member_streams;
 mod message_stream;
 pub mod metadata;
 pub mod metrics;
-mod node;
+mod operations;
 mod problems;
 mod produce;
 mod producer_ids;

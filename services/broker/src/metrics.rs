@@ -3,8 +3,8 @@
 mod compaction;
 mod transactions;
 
+use crate::broker::Parts;
 use crate::byte_budget::ByteBudget;
-use crate::node::Node;
 use compaction::Compacted;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -194,12 +194,12 @@ pub static FAMILIES: [&Family; 41] = [
 
 /// Reports the metrics of one broker for as long as the broker exists.
 pub(crate) struct BrokerSource {
-    node: Weak<Node>,
+    parts: Weak<Parts>,
 }
 
 impl BrokerSource {
-    pub(crate) fn new(node: &Arc<Node>) -> Arc<BrokerSource> {
-        Arc::new(BrokerSource { node: Arc::downgrade(node) })
+    pub(crate) fn new(parts: &Arc<Parts>) -> Arc<BrokerSource> {
+        Arc::new(BrokerSource { parts: Arc::downgrade(parts) })
     }
 }
 
@@ -294,10 +294,10 @@ impl Totals {
 
 impl Source for BrokerSource {
     fn collect(&self, samples: &mut Samples<'_>) {
-        let Some(node) = self.node.upgrade() else { return };
+        let Some(parts) = self.parts.upgrade() else { return };
         let (mut topics, mut others, mut totals) = (BTreeMap::new(), Topic::default(), Totals::default());
-        let now = node.engine.clock.steady();
-        for partition in node.engine.replicas.served() {
+        let now = parts.engine.clock.steady();
+        for partition in parts.engine.replicas.served() {
             totals.add(&partition);
             let name = &partition.topic_partition().topic;
             if topics.len() < MAX_TOPICS || topics.contains_key(name) {
@@ -312,33 +312,33 @@ impl Source for BrokerSource {
             others.report(OTHER_TOPICS, samples);
         }
         totals.report(samples);
-        transactions::report_markers(&node, samples);
-        budgets(&node, samples);
-        samples.count(&REFUSED_CREDENTIALS, &[], node.access.audit().refused_credentials());
-        samples.count(&DENIED, &[], node.access.audit().denials());
-        let catch_up = node.engine.replicas.catch_up();
+        transactions::report_markers(&parts.transactions, samples);
+        budgets(&parts, samples);
+        samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
+        samples.count(&DENIED, &[], parts.access.audit().denials());
+        let catch_up = parts.engine.replicas.catch_up();
         samples.count(&CATCH_UP, &[], catch_up.given_bytes());
         samples.count(&CATCH_UP_HELD, &[], catch_up.held_back());
-        let image = node.engine.metadata.image();
-        let fenced = image.broker(node.config.node_id).is_none_or(|broker| broker.fenced);
+        let image = parts.engine.metadata.image();
+        let fenced = image.broker(parts.config.node_id).is_none_or(|broker| broker.fenced);
         samples.count(&FENCED, &[], fenced.into());
         for kind in ProblemKind::ALL {
-            samples.count(&PROBLEMS, &[kind.label()], node.engine.problems.count(kind));
+            samples.count(&PROBLEMS, &[kind.label()], parts.engine.problems.count(kind));
         }
-        samples.count(&SCANNED, &[], node.engine.scanned.bytes());
-        if let Some(difference) = node.engine.clock.difference() {
+        samples.count(&SCANNED, &[], parts.engine.scanned.bytes());
+        if let Some(difference) = parts.engine.clock.difference() {
             samples.number(&CLOCK, &[], difference.ahead_ms as f64 / 1000.0);
         }
         samples.count(&METADATA_VERSION, &[], image.version().get());
-        let dirs = node.engine.replicas.logs().dir_states();
+        let dirs = parts.engine.replicas.logs().dir_states();
         let failed = dirs.iter().filter(|dir| dir.failed.is_some()).count();
         samples.count(&DIRECTORIES, &["good"], (dirs.len() - failed) as u64);
         samples.count(&DIRECTORIES, &["failed"], failed as u64);
         dirs.iter().for_each(|dir| directory(dir, samples));
-        for (dir, histogram) in node.flushes.iter() {
+        for (dir, histogram) in parts.flushes.iter() {
             samples.histogram(&FLUSH, &[&dir.to_string_lossy()], histogram.snapshot());
         }
-        for (number, cleaner) in node.cleaners.iter().enumerate() {
+        for (number, cleaner) in parts.cleaners.iter().enumerate() {
             compaction::report_cleaner(cleaner, &number.to_string(), samples);
         }
     }
@@ -357,12 +357,12 @@ fn directory(dir: &DirState, samples: &mut Samples<'_>) {
     samples.count(&RECOVERED, &[&path], dir.recovered_logs as u64);
 }
 
-fn budgets(node: &Node, samples: &mut Samples<'_>) {
+fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
     let all: [(&str, &ByteBudget); 4] = [
-        ("produce", &node.in_flight),
-        ("fetch", &node.answers),
-        ("receive", &node.half_received),
-        ("receive_internal", &node.half_received_internal),
+        ("produce", &parts.writes.in_flight),
+        ("fetch", &parts.local.answers),
+        ("receive", &parts.half_received),
+        ("receive_internal", &parts.half_received_internal),
     ];
     for (name, budget) in all {
         samples.count(&BUDGET, &[name], budget.used() as u64);

@@ -2,7 +2,7 @@
 
 use crate::access::{Access, owned};
 use crate::controller::ControllerLink;
-use crate::node::Node;
+use crate::transaction::Transactions;
 use std::ops::Range;
 use std::time::Duration;
 use thalweg_core::{BrokerId, ProducerEpoch, ProducerId};
@@ -17,11 +17,6 @@ pub struct ProducerIds {
 }
 
 impl ProducerIds {
-    /// Starts without ids. The first call fetches a block.
-    pub fn new() -> ProducerIds {
-        ProducerIds::default()
-    }
-
     /// An id that nobody uses.
     pub async fn next(
         &self,
@@ -46,7 +41,7 @@ impl ProducerIds {
 /// Serves InitProducer without a transactional id. Returns a new id with epoch 0, or the caller's id with its next
 /// epoch. A caller gets a new id if the one that it names has no epochs left, or belongs to somebody else.
 pub async fn init(
-    node: &Node,
+    transactions: &Transactions,
     access: &Access,
     within: Duration,
     request: v1::InitProducerRequest,
@@ -54,8 +49,11 @@ pub async fn init(
     let (id, epoch) = match next_epoch(&request)?.filter(|(id, _)| access.may_use(*id)) {
         Some(kept) => kept,
         None => {
-            let id = node.producer_ids.next(&node.controller, node.config.node_id, within).await?;
-            let owner = node.access.owners_key().zip(access.principal());
+            let id = transactions
+                .producer_ids
+                .next(&transactions.local.controller, transactions.config.node_id, within)
+                .await?;
+            let owner = transactions.access.owners_key().zip(access.principal());
             (owner.map_or(id, |(key, owner)| owned(&key, Some(owner), id)), ProducerEpoch(0))
         }
     };

@@ -4,6 +4,7 @@ use futures_util::FutureExt;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
+use thalweg_partition::Engine;
 use thalweg_runtime::Shutdown;
 
 /// One stream's view of the broker's shutdown.
@@ -13,6 +14,11 @@ pub struct Stopping {
 }
 
 impl Stopping {
+    /// Watches the shutdown of a broker.
+    pub fn of(engine: &Engine) -> Stopping {
+        Stopping::new(engine.shutdown.clone())
+    }
+
     /// Watches `shutdown`.
     pub fn new(shutdown: Shutdown) -> Stopping {
         Stopping { triggered: Box::pin(async move { shutdown.triggered().await }), done: false }

@@ -1,6 +1,6 @@
 //! Reports the brokers that this broker cannot reach as problems.
 
-use crate::node::Node;
+use crate::local::Local;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use tokio::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks the links to other brokers until the shutdown.
-pub async fn watch(node: Arc<Node>) -> Result<(), Infallible> {
+pub async fn watch(local: Arc<Local>) -> Result<(), Infallible> {
     let mut reported: BTreeSet<BrokerId> = BTreeSet::new();
     loop {
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            () = node.engine.shutdown.triggered() => return Ok(()),
+            () = local.engine.shutdown.triggered() => return Ok(()),
         }
         let lost: BTreeSet<BrokerId> =
-            node.engine.replicas.unreachable().lasting(Instant::now()).into_iter().collect();
+            local.engine.replicas.unreachable().lasting(Instant::now()).into_iter().collect();
         for id in reported.difference(&lost) {
-            node.engine.problems.clear(ProblemKind::Unreachable, &subject(*id));
+            local.engine.problems.clear(ProblemKind::Unreachable, &subject(*id));
         }
         for id in &lost {
-            let image = node.engine.metadata.image();
+            let image = local.engine.metadata.image();
             let endpoint = image.broker(*id).map(|broker| broker.internal_endpoint.to_string());
             let endpoint = endpoint.unwrap_or_default();
-            node.engine.problems.set(
+            local.engine.problems.set(
                 ProblemKind::Unreachable,
                 &subject(*id),
                 format!("it does not reach broker {id} at {endpoint}, and copies nothing from it"),

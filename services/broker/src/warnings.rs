@@ -1,7 +1,7 @@
 //! The security warnings of `cluster health`: unsafe settings, certificates that end soon, and identity providers
 //! that do not answer.
 
-use crate::node::Node;
+use crate::local::Local;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct OtherCertificates(ArcSwap<Vec<Expiry>>);
 
 /// The warnings of this broker, one sentence each.
-pub fn of_broker(node: &Node) -> Vec<String> {
-    let mut warnings: Vec<_> = node.config.security_warnings().into_iter().map(str::to_owned).collect();
-    let (now, me) = (SystemTime::now(), node.config.node_id);
+pub fn of_broker(local: &Local) -> Vec<String> {
+    let mut warnings: Vec<_> = local.config.security_warnings().into_iter().map(str::to_owned).collect();
+    let (now, me) = (SystemTime::now(), local.config.node_id);
     let own =
-        node.config.tls.iter().flat_map(|tls| tls.client().expiries()).filter_map(|own| own.warning(now));
-    let providers = node.config.access.oidc.iter().flat_map(|providers| providers.problems());
+        local.config.tls.iter().flat_map(|tls| tls.client().expiries()).filter_map(|own| own.warning(now));
+    let providers = local.config.access.oidc.iter().flat_map(|providers| providers.problems());
     let providers =
         providers.map(|problem| format!("the keys of an identity provider cannot be fetched: {problem}"));
     warnings.extend(own.chain(providers).map(|warning| format!("broker {me}: {warning}")));
@@ -33,18 +33,18 @@ pub fn of_broker(node: &Node) -> Vec<String> {
 }
 
 /// The warnings about the certificates of controllers and coordinators.
-pub fn of_other_servers(node: &Node) -> Vec<String> {
-    node.other_certificates.0.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
+pub fn of_other_servers(local: &Local) -> Vec<String> {
+    local.other_certificates.0.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
 }
 
 /// Connects to each controller and coordinator from time to time, to see its present certificate.
-pub async fn watch_certificates(node: Arc<Node>) {
+pub async fn watch_certificates(local: Arc<Local>) {
     let watching = async {
-        let Some(tls) = node.config.tls.as_ref().map(|tls| tls.client()) else {
+        let Some(tls) = local.config.tls.as_ref().map(|tls| tls.client()) else {
             return std::future::pending().await;
         };
         loop {
-            let image = node.engine.metadata.snapshot();
+            let image = local.engine.metadata.snapshot();
             let controllers =
                 image.controllers().map(|(id, endpoint)| (format!("controller {id}"), endpoint.to_string()));
             let coordinators = image.coordinators().filter(|one| !one.fenced);
@@ -61,12 +61,12 @@ pub async fn watch_certificates(node: Arc<Node>) {
                 seen.ok()?.ok()?
             };
             let seen = join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
-            node.other_certificates.0.store(Arc::new(seen));
+            local.other_certificates.0.store(Arc::new(seen));
             sleep(CHECK_INTERVAL).await;
         }
     };
     tokio::select! {
         () = watching => {}
-        () = node.engine.shutdown.triggered() => {}
+        () = local.engine.shutdown.triggered() => {}
     }
 }

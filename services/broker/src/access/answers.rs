@@ -35,7 +35,8 @@ complete! {
     RemoveAccessRulesResponse, ListAccessRulesResponse, AlterRolesResponse, ListRolesResponse, CheckAccessResponse,
     DescribeCallerResponse, SetQuotaResponse, ListQuotasResponse, CreateUserResponse, ListUsersResponse,
     SetPasswordResponse, DeleteUserResponse, LogoutResponse,
-    // The handler leaves out topics that the caller may not see, because that changes the pages.
+    // The operation leaves out topics that the caller may not see: that changes the pages, or depends on the request.
+    MetadataResponse,
     ListTopicsResponse,
 }
 

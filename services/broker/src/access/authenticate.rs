@@ -4,21 +4,19 @@ use super::audit::Audit;
 use super::config::{AccessConfig, AccessMode, SecretHash};
 use super::quota::QuotaUsages;
 use super::rights::{Access, Limited};
-use http::header::AUTHORIZATION;
-use http::{Extensions, HeaderMap, Uri};
 use std::collections::HashSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, bearer_token, token_id};
+use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, token_id};
 use thalweg_core::metadata::features::OWNERS_LEVEL;
 use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
 use thalweg_oidc::{Providers, TokenError};
 use thalweg_proto::ApiError;
-use thalweg_runtime::tls::{PeerName, RefusedCertificate};
+use thalweg_runtime::tls::PeerName;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
-use tonic::transport::server::TcpConnectInfo;
 
 /// The name of the super user who has the administrator's token.
 const ADMIN: &str = "admin";
@@ -27,6 +25,16 @@ const ADMIN: &str = "admin";
 const NEW_TOKEN_WAIT: Duration = Duration::from_millis(250);
 /// How many calls may wait for their token at the same time. Further ones are refused at once.
 const MAX_WAITING: usize = 100;
+
+/// What a caller shows to prove who it is. It is not checked yet.
+pub enum Shown<'a> {
+    /// A token of this cluster or of an identity provider, or the administrator's.
+    Token(&'a str),
+    /// A client certificate that TLS has verified.
+    Certificate(&'a PeerName),
+    /// Nothing that can be checked. The text tells the caller why, in the terms of its protocol.
+    Nothing(&'a str),
+}
 
 /// What proves who calls.
 #[derive(Debug, Clone)]
@@ -166,38 +174,30 @@ impl AccessControl {
         }
     }
 
-    /// Finds out who makes a call.
+    /// Finds out who makes a call. `path` names the method in the audit log.
     ///
     /// Errors: `UNAUTHENTICATED`; `ACCESS_CHANGED` if another attempt may succeed.
     pub async fn authenticate(
         self: &Arc<Self>,
-        uri: &Uri,
-        headers: &HeaderMap,
-        extensions: &Extensions,
+        shown: Shown<'_>,
+        address: Option<IpAddr>,
+        path: &str,
     ) -> Result<Access, ApiError> {
         if !self.is_on() {
             return Ok(Access::Unlimited);
         }
-        let address = extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
-        let address = address.map(|address| address.ip());
-        let credential = self.credential(headers, extensions).await;
-        let credential =
-            match credential.and_then(|shown| shown.map(|shown| self.check_level(shown)).transpose()) {
-                Ok(Some(credential)) => Some(credential),
-                outcome => {
-                    let error = outcome.err().unwrap_or_else(|| {
-                    let message =
-                        "this cluster needs a credential: send the header \"authorization: Bearer TOKEN\"";
-                    ApiError::new(ErrorCode::Unauthenticated, message)
-                });
-                    self.audit.refused_credential(address, &error);
-                    if self.refuses() {
-                        return Err(error);
-                    }
-                    None
+        let credential = self.credential(shown).await.and_then(|shown| self.check_level(shown));
+        let credential = match credential {
+            Ok(credential) => Some(credential),
+            Err(error) => {
+                self.audit.refused_credential(address, &error);
+                if self.refuses() {
+                    return Err(error);
                 }
-            };
-        Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, uri.clone()))))
+                None
+            }
+        };
+        Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, path))))
     }
 
     fn check_level(&self, shown: Credential) -> Result<Credential, ApiError> {
@@ -208,30 +208,19 @@ impl AccessControl {
         Err(ApiError::new(ErrorCode::Unauthenticated, message))
     }
 
-    /// What the caller shows. A certificate counts only without a token.
-    async fn credential(
-        &self,
-        headers: &HeaderMap,
-        extensions: &Extensions,
-    ) -> Result<Option<Credential>, ApiError> {
+    /// Checks what the caller shows.
+    async fn credential(&self, shown: Shown<'_>) -> Result<Credential, ApiError> {
         let refused = |why: &str| ApiError::new(ErrorCode::Unauthenticated, why);
-        let mut values = headers.get_all(AUTHORIZATION).iter();
-        let Some(value) = values.next() else {
-            if let Some(RefusedCertificate(why)) = extensions.get() {
-                return Err(refused(why));
-            }
-            return extensions.get::<PeerName>().map(|peer| self.certificate(peer)).transpose();
+        let presented = match shown {
+            Shown::Token(token) => token,
+            Shown::Certificate(peer) => return self.certificate(peer),
+            Shown::Nothing(why) => return Err(refused(why)),
         };
-        if values.next().is_some() {
-            return Err(refused("the call has more than one authorization header"));
-        }
-        let presented = bearer_token(value.as_bytes())
-            .ok_or_else(|| refused("the authorization header is not \"Bearer TOKEN\""))?;
         let hash = SecretHash::of(presented);
         if let Some((admin, secret)) = &self.admin
             && secret.is(&hash.bytes())
         {
-            return Ok(Some(Credential::new(admin.clone(), None)));
+            return Ok(Credential::new(admin.clone(), None));
         }
         if let Some(provider) = &self.oidc
             && token_id(presented).is_none()
@@ -252,7 +241,7 @@ impl AccessControl {
             if credential.has_expired(self) {
                 return Err(refused("the token is not valid: it has expired"));
             }
-            return Ok(Some(credential));
+            return Ok(credential);
         }
         let token = self.valid_token(presented, hash).await.ok_or_else(|| {
             match self.with_image(AccessImage::restoring) {
@@ -265,7 +254,7 @@ impl AccessControl {
             }
         })?;
         let (principal, expires) = (token.principal.clone(), token.expires);
-        Ok(Some(Credential { token: Some(token), ..Credential::new(principal, expires) }))
+        Ok(Credential { token: Some(token), ..Credential::new(principal, expires) })
     }
 
     /// The credential of a client's certificate.

@@ -2,10 +2,10 @@
 
 use super::audit::{EndedChange, Origin};
 use super::authenticate::{AccessControl, Credential};
+use super::methods::Method;
 use super::owners::{is_owner, producer_of};
 use super::quota::{Throttle, Use};
 use super::request_text::{AnyRequest, describe};
-use http::{Extensions, Uri};
 use std::collections::{HashMap, HashSet};
 use std::fmt::{self, Write};
 use std::net::IpAddr;
@@ -18,7 +18,9 @@ use thalweg_core::access::{
 };
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
+use thalweg_proto::error::grpc_code;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::server::RequestConnection;
 use tonic::Code;
 
 /// How many rights a stream remembers. A stream that uses more ends after each change of rules.
@@ -40,8 +42,8 @@ pub struct Limited {
     credential: Option<Credential>,
     is_super_user: bool,
     address: Option<IpAddr>,
-    /// Its path names the method.
-    uri: Uri,
+    /// Names the method in the audit log.
+    path: Box<str>,
     used: Mutex<UsedRights>,
     /// The last producer id that was found to be the caller's.
     own_producer_id: AtomicI64,
@@ -57,10 +59,10 @@ struct UsedRights {
 }
 
 impl Access {
-    /// The rights that the authentication has added to a request. On the port for other servers there are
-    /// none to add.
-    pub fn of(extensions: &Extensions) -> Access {
-        extensions.get::<Access>().cloned().unwrap_or(Access::Unlimited)
+    /// The caller's quota; `None` if the broker does not know the caller.
+    pub fn throttle(&self) -> Option<Throttle> {
+        let Access::Limited(limited) = self else { return None };
+        limited.principal().map(|principal| Throttle::new(&limited.control, principal))
     }
 
     /// Checks that the caller may do this. The answer does not depend on whether the resource exists.
@@ -186,8 +188,25 @@ impl Access {
         Some(Change { caller: Arc::clone(caller), method, request: describe(request), code: None })
     }
 
+    /// Counts a call against the caller's quota, and waits until it may begin.
+    ///
+    /// Errors: `THROTTLED`.
+    pub async fn begin_call(
+        &self,
+        method: Method,
+        connection: Option<&RequestConnection>,
+    ) -> Result<(), ApiError> {
+        if let Some(throttle) = self.throttle() {
+            throttle.begin_call(method, connection).await?;
+        }
+        if method.is_stream() {
+            self.note_stream();
+        }
+        Ok(())
+    }
+
     /// Notes in the audit log that the caller has opened a stream.
-    pub fn note_stream(&self) {
+    fn note_stream(&self) {
         if let Access::Limited(limited) = self {
             // The rights that the stream uses get lines of their own.
             let rule = if limited.is_super_user { SUPER_USER } else { "every caller may open a stream" };
@@ -197,9 +216,7 @@ impl Access {
 
     /// Whether the caller has received so much more than its quota allows that it gets no records now.
     pub fn is_over_read_quota(&self) -> bool {
-        let Access::Limited(limited) = self else { return false };
-        let throttle = limited.principal().map(|principal| Throttle::new(&limited.control, principal));
-        throttle.is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
+        self.throttle().is_some_and(|throttle| throttle.is_used_up(Use::BytesOut))
     }
 
     /// Waits until the call must end, because the caller has lost its credential or a right that the call
@@ -238,8 +255,8 @@ pub struct Change {
 
 impl Change {
     /// The call has ended.
-    pub fn end(mut self, outcome: Result<(), &tonic::Status>) {
-        self.code = Some(outcome.map_or_else(tonic::Status::code, |()| Code::Ok));
+    pub fn end(mut self, outcome: Result<(), &ApiError>) {
+        self.code = Some(outcome.map_or_else(|error| grpc_code(error.code), |()| Code::Ok));
     }
 }
 
@@ -288,7 +305,7 @@ impl Limited {
         control: Arc<AccessControl>,
         credential: Option<Credential>,
         address: Option<IpAddr>,
-        uri: Uri,
+        path: &str,
     ) -> Limited {
         let version = control.with_image(AccessImage::version);
         let used = UsedRights { version, rights: HashMap::new(), len: 0 };
@@ -298,7 +315,7 @@ impl Limited {
             credential,
             is_super_user,
             address,
-            uri,
+            path: path.into(),
             used: Mutex::new(used),
             own_producer_id: AtomicI64::new(-1),
         }
@@ -310,7 +327,7 @@ impl Limited {
 
     fn origin(&self) -> Origin<'_> {
         let token = self.credential.as_ref().map_or("", Credential::id);
-        Origin { principal: self.principal(), token, address: self.address, path: self.uri.path() }
+        Origin { principal: self.principal(), token, address: self.address, path: &self.path }
     }
 
     /// Whether the producer id is the caller's, or has no owner.

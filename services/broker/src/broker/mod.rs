@@ -9,6 +9,7 @@
 //! image can lack a topic that exists.
 
 mod error;
+mod parts;
 mod seams;
 mod start;
 mod stop;
@@ -19,7 +20,7 @@ pub use seams::{BrokerSeams, Port, WallClock};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataStore;
 use crate::metrics::BrokerSource;
-use crate::node::Node;
+pub(crate) use parts::Parts;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -37,7 +38,7 @@ pub struct Broker;
 pub struct BrokerHandle {
     listen: SocketAddr,
     internal_listen: SocketAddr,
-    node: Arc<Node>,
+    parts: Arc<Parts>,
     calls: [(&'static str, CallMetrics); 2],
     supervisor: Supervisor,
 }
@@ -115,18 +116,18 @@ impl BrokerHandle {
 
     /// This broker's copy of the cluster's metadata.
     pub fn metadata(&self) -> &Arc<MetadataStore> {
-        &self.node.engine.metadata
+        &self.parts.engine.metadata
     }
 
     /// The replicas on this broker.
     pub fn replicas(&self) -> &Arc<ReplicaManager> {
-        &self.node.engine.replicas
+        &self.parts.engine.replicas
     }
 
     /// Adds the metrics of the broker and of its calls to `registry`.
     pub fn observe(&self, registry: &Registry) {
-        let id = self.node.config.node_id;
-        registry.add("broker", id, BrokerSource::new(&self.node));
+        let id = self.parts.config.node_id;
+        registry.add("broker", id, BrokerSource::new(&self.parts));
         for (port, calls) in &self.calls {
             registry.add("broker", id, calls.source(port));
         }
@@ -135,11 +136,11 @@ impl BrokerHandle {
     /// Waits until the broker has stopped, either because its shutdown was triggered or because a task
     /// failed. The order is: controlled shutdown, end of calls and streams, closing of the logs.
     pub async fn join(self) -> Result<(), BrokerError> {
-        let BrokerHandle { node, supervisor, .. } = self;
-        let within = node.config.intervals.shutdown;
+        let BrokerHandle { parts, supervisor, .. } = self;
+        let within = parts.config.intervals.shutdown;
         let ended = supervisor.join(within).await;
-        let (logs, epoch) = (Arc::clone(node.engine.replicas.logs()), node.controller.epoch());
-        let (replicas, clock) = (Arc::clone(&node.engine.replicas), Arc::clone(&node.engine.clock));
+        let (logs, epoch) = (Arc::clone(parts.engine.replicas.logs()), parts.local.controller.epoch());
+        let (replicas, clock) = (Arc::clone(&parts.engine.replicas), Arc::clone(&parts.engine.clock));
         let closing = blocking::run(move || {
             logs.compare_clock(clock.now(), clock.latest());
             replicas.save_metadata();
@@ -158,7 +159,7 @@ impl BrokerHandle {
             }
             Err(_) => Err(BrokerError::CloseTimedOut(within)),
         };
-        if node.engine.metadata.is_outdated() {
+        if parts.engine.metadata.is_outdated() {
             closed?;
             return Err(BrokerError::OtherHistory);
         }
@@ -166,7 +167,7 @@ impl BrokerHandle {
         // follows from the first: the log of a failed disk cannot be closed either.
         ended?;
         closed?;
-        tracing::info!(broker = %node.config.node_id, "broker stopped");
+        tracing::info!(broker = %parts.config.node_id, "broker stopped");
         Ok(())
     }
 }

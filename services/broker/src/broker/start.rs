@@ -3,40 +3,30 @@
 use super::seams::{BrokerSeams, Port};
 use super::stop::ControlledShutdown;
 use super::{BrokerHandle, StartError};
-use crate::access::{AccessControl, AccessMode, Passwords};
-use crate::byte_budget::ByteBudget;
+use crate::access::AccessMode;
+use crate::broker::Parts;
 use crate::clock_check::watch_clock;
 use crate::config::BrokerConfig;
 use crate::controller::{
     BrokerIdentity, ControllerLink, HealthSources, Heartbeats, OnDuplicateId, Reporter, hand_over, isr,
     register, report_outdated_metadata,
 };
-use crate::coordinator::CoordinatorStreams;
-use crate::flush_times::FlushTimes;
-use crate::forward::Peers;
 use crate::grpc;
-use crate::member_streams::MemberStreams;
 use crate::metadata::MetadataStore;
-use crate::node::Node;
-use crate::produce::fence::SeenLeases;
-use crate::producer_ids::ProducerIds;
-use crate::transaction::marker_counts::MarkerCounts;
-use crate::transaction::producers::TransactionalProducers;
 use crate::unreachable_brokers;
-use crate::warnings::{self, OtherCertificates};
+use crate::warnings;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use thalweg_client::controllers::{ClusterClock, watch_metadata};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{ClusterId, MetadataVersion};
-use thalweg_partition::connections::Connections;
 use thalweg_partition::recovery::{self, PreviousMetadata, save_metadata};
-use thalweg_partition::repair::{self, ScanCounts};
-use thalweg_partition::replicas::{HandOverRequests, IsrChecks, ReplicaManager};
+use thalweg_partition::repair;
+use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::replication::follower::{FollowerConfig, FollowerContext, follow_leaders};
 use thalweg_partition::storage::Storage;
 use thalweg_partition::upkeep::{self, Cleaner, OwnRegistration, full_disks};
-use thalweg_partition::{CommitMode, Engine, LogManager, LogManagerConfig};
+use thalweg_partition::{CommitMode, LogManager, LogManagerConfig};
 use thalweg_runtime::{Dialer, GrpcServer, Shutdown, Supervisor, blocking};
 use tokio::time::Instant;
 
@@ -172,191 +162,135 @@ async fn join_cluster(
         supervisor.spawn_critical("commits", upkeep::run_committers(Arc::clone(&logs), shutdown.clone()));
     }
     let (listen, internal_listen) = (public.address, internal.address);
-    let node = new_node(config, clock, link, metadata, replicas, dialer, shutdown);
-    let mut reporter = Reporter::new(Arc::clone(&node), lost, outdated);
+    let parts = Parts::new(config, clock, link, metadata, replicas, dialer, shutdown);
+    let mut reporter = Reporter::new(Arc::clone(&parts.local), lost, outdated);
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.
     if !reporter.report_once(deadline).await {
-        let is_stopped = node.engine.shutdown.is_triggered();
-        return Err(if is_stopped { StartError::Stopped } else { no_metadata(&node.config) });
+        let is_stopped = parts.engine.shutdown.is_triggered();
+        return Err(if is_stopped { StartError::Stopped } else { no_metadata(&parts.config) });
     }
     let cluster_id = identity.cluster_id.clone();
-    spawn_tasks(supervisor, &node, identity, controlled_shutdown);
-    spawn_optimised_tasks(supervisor, &node, cluster_id);
+    spawn_tasks(supervisor, &parts, identity, controlled_shutdown);
+    spawn_optimised_tasks(supervisor, &parts, cluster_id);
     supervisor.spawn_critical("reports", reporter.run());
     // The internal port opens first, so that followers can reach a partition as soon as this broker leads it.
-    let server = grpc::internal(&node)?;
+    let server = grpc::internal(&parts)?;
     let internal_calls = server.metrics();
-    serve(supervisor, "internal-server", server, internal, &node.engine.shutdown);
+    serve(supervisor, "internal-server", server, internal, &parts.engine.shutdown);
     // A fenced broker leads no partition. The public port opens after the unfencing, so that clients find the
     // partitions served.
-    let me = node.config.node_id;
+    let me = parts.config.node_id;
     let unfenced = |image: &MetadataImage| image.broker(me).is_some_and(|broker| !broker.fenced);
-    let image = wait_for(&node.engine.metadata, &node.engine.shutdown, deadline, unfenced, || {
-        no_metadata(&node.config)
+    let image = wait_for(&parts.engine.metadata, &parts.engine.shutdown, deadline, unfenced, || {
+        no_metadata(&parts.config)
     })
     .await?;
-    wait_applied(&node.engine.replicas, image.version(), &node.engine.shutdown).await?;
-    let server = grpc::public(&node)?;
+    wait_applied(&parts.engine.replicas, image.version(), &parts.engine.shutdown).await?;
+    let server = grpc::public(&parts.operations, &parts.config, &parts.half_received)?;
     let calls = [("public", server.metrics()), ("internal", internal_calls)];
-    serve(supervisor, "server", server, public, &node.engine.shutdown);
-    let access = &node.config.access;
+    serve(supervisor, "server", server, public, &parts.engine.shutdown);
+    let access = &parts.config.access;
     if access.mode != AccessMode::Off && access.admin_token.is_none() && access.super_users.is_empty() {
         tracing::warn!(
             "there is no administrator: set --admin-token-file or --super-users, unless a rule lets somebody change rules"
         );
     }
-    for warning in node.config.security_warnings() {
+    for warning in parts.config.security_warnings() {
         tracing::warn!("{warning}");
     }
-    tracing::info!(broker = %me, %listen, %internal_listen, partitions = node.engine.replicas.len(), "broker ready");
-    Ok(BrokerHandle { listen, internal_listen, node, calls, supervisor: supervisor.clone() })
-}
-
-fn new_node(
-    config: BrokerConfig,
-    clock: Arc<ClusterClock>,
-    controller: Arc<ControllerLink>,
-    metadata: Arc<MetadataStore>,
-    replicas: Arc<ReplicaManager>,
-    dialer: Dialer,
-    shutdown: Shutdown,
-) -> Arc<Node> {
-    let answers = ByteBudget::new(config.limits.fetch_answers_bytes);
-    let flushes = FlushTimes::of(replicas.logs());
-    let connections = Arc::new(Connections::new(dialer.clone()));
-    let peers = Peers::new(Arc::clone(&connections), Arc::clone(&metadata), Arc::clone(&answers));
-    let coordinator_streams = CoordinatorStreams::new(
-        Arc::clone(&metadata),
-        dialer.clone(),
-        Arc::clone(&answers),
-        shutdown.clone(),
-    );
-    let access = AccessControl::new(&config.access, Arc::clone(&metadata), Arc::clone(&clock));
-    let engine = Engine {
-        me: config.node_id,
-        metadata,
-        replicas,
-        clock,
-        problems: Arc::default(),
-        connections,
-        isr_checks: IsrChecks::default(),
-        hand_overs: HandOverRequests::default(),
-        bulk_reads: Arc::default(),
-        drop_damaged_records: config.drop_damaged_records.clone(),
-        scanned: ScanCounts::default(),
-        answer_grace: config.intervals.answer_grace,
-        shutdown,
-    };
-    Arc::new(Node {
-        in_flight: ByteBudget::new(config.limits.in_flight_bytes),
-        half_received: ByteBudget::new(config.limits.half_received_bytes),
-        half_received_internal: ByteBudget::new(config.limits.half_received_bytes),
-        flushes,
-        cleaners: (0..config.cleaner.threads).map(|_| Arc::default()).collect(),
-        peers,
-        dialer,
-        answers,
-        access: Arc::new(access),
-        passwords: Passwords::default(),
-        coordinators: coordinator_streams,
-        member_streams: MemberStreams::default(),
-        leases: SeenLeases::default(),
-        marker_counts: MarkerCounts::default(),
-        producer_ids: ProducerIds::new(),
-        transactional_producers: TransactionalProducers::default(),
-        other_certificates: OtherCertificates::default(),
-        controller,
-        engine: Arc::new(engine),
-        config,
-    })
+    tracing::info!(broker = %me, %listen, %internal_listen, partitions = parts.engine.replicas.len(), "broker ready");
+    Ok(BrokerHandle { listen, internal_listen, parts, calls, supervisor: supervisor.clone() })
 }
 
 /// Starts the background tasks that seldom run, or that leave their work to plain functions.
 fn spawn_tasks(
     supervisor: &Supervisor,
-    node: &Arc<Node>,
+    parts: &Arc<Parts>,
     identity: BrokerIdentity,
     controlled_shutdown: &OnceLock<ControlledShutdown>,
 ) {
-    let shutdown = || node.engine.shutdown.clone();
-    let (replicas, clock) = (|| Arc::clone(&node.engine.replicas), || Arc::clone(&node.engine.clock));
-    let intervals = &node.config.intervals;
-    let unreachable = Arc::clone(node.engine.replicas.unreachable());
-    let health = HealthSources { problems: Arc::clone(&node.engine.problems), unreachable };
+    let shutdown = || parts.engine.shutdown.clone();
+    let (replicas, clock) = (|| Arc::clone(&parts.engine.replicas), || Arc::clone(&parts.engine.clock));
+    let intervals = &parts.config.intervals;
+    let unreachable = Arc::clone(parts.engine.replicas.unreachable());
+    let health = HealthSources { problems: Arc::clone(&parts.engine.problems), unreachable };
     let (beats, heartbeats) = Heartbeats::new(
-        Arc::clone(&node.controller),
+        Arc::clone(&parts.local.controller),
         identity,
-        node.engine.replicas.watch(),
+        parts.engine.replicas.watch(),
         health,
         clock(),
     );
     let within = intervals.controlled_shutdown;
     let _ = controlled_shutdown.set(ControlledShutdown {
-        node_id: node.config.node_id,
+        node_id: parts.config.node_id,
         heartbeats,
         replicas: replicas(),
         within,
     });
     supervisor.spawn_critical("heartbeats", beats.run(shutdown()));
-    supervisor.spawn_critical("clock", watch_clock(clock(), Arc::clone(&node.engine.problems), shutdown()));
-    let metadata = Arc::clone(&node.engine.metadata);
-    let own = OwnRegistration { id: node.config.node_id, epoch: node.controller.watch_epoch() };
+    supervisor.spawn_critical("clock", watch_clock(clock(), Arc::clone(&parts.engine.problems), shutdown()));
+    let metadata = Arc::clone(&parts.engine.metadata);
+    let own = OwnRegistration { id: parts.config.node_id, epoch: parts.local.controller.watch_epoch() };
     supervisor.spawn_critical(
         "replicas",
         upkeep::apply_metadata(own, replicas(), metadata, clock(), intervals.reopen, shutdown()),
     );
-    let (access, stopped) = (Arc::clone(&node.access), shutdown());
+    let (access, stopped) = (Arc::clone(&parts.access), shutdown());
     supervisor.spawn_critical("access", async move {
         tokio::select! {
             () = access.follow_metadata() => {}
             () = stopped.triggered() => {}
         }
     });
-    let (access, stopped) = (Arc::clone(&node.access), shutdown());
+    let (access, stopped) = (Arc::clone(&parts.access), shutdown());
     supervisor.spawn_critical("audit", async move { access.audit().log_counts(&stopped).await });
     supervisor.spawn_critical("saved-metadata", save_metadata(replicas(), shutdown()));
-    let logs = Arc::clone(node.engine.replicas.logs());
+    let logs = Arc::clone(parts.engine.replicas.logs());
     supervisor.spawn_critical(
         "housekeeping",
         upkeep::housekeeping(logs, clock(), intervals.housekeeping, shutdown()),
     );
-    for (n, counts) in node.cleaners.iter().enumerate() {
-        let logs = Arc::clone(node.engine.replicas.logs());
-        let cleaner = Cleaner::new(&node.config.cleaner, logs, clock(), Arc::clone(counts), shutdown());
+    for (n, counts) in parts.cleaners.iter().enumerate() {
+        let logs = Arc::clone(parts.engine.replicas.logs());
+        let cleaner = Cleaner::new(&parts.config.cleaner, logs, clock(), Arc::clone(counts), shutdown());
         supervisor.spawn_critical(format!("cleaner-{n}"), cleaner.run());
     }
-    let logs = Arc::clone(node.engine.replicas.logs());
+    let logs = Arc::clone(parts.engine.replicas.logs());
     if !blocking::is_inline() {
-        node.engine.bulk_reads.start_monitor();
+        parts.engine.bulk_reads.start_monitor();
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
-    supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&node.engine)));
-    supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(node)));
-    supervisor.spawn_critical("open-transactions", crate::transaction::outcomes::watch(Arc::clone(node)));
-    supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&node.engine)));
-    supervisor.spawn_critical("certificates", warnings::watch_certificates(Arc::clone(node)));
-    supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(node)));
+    supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
+    supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(&parts.local)));
+    supervisor.spawn_critical(
+        "open-transactions",
+        crate::transaction::outcomes::watch(Arc::clone(&parts.transactions)),
+    );
+    supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
+    supervisor.spawn_critical("certificates", warnings::watch_certificates(Arc::clone(&parts.local)));
+    supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(&parts.local)));
 }
 
 /// Starts the background tasks that must be fast.
-fn spawn_optimised_tasks(supervisor: &Supervisor, node: &Arc<Node>, cluster_id: ClusterId) {
-    let shutdown = || node.engine.shutdown.clone();
-    let (replicas, clock) = (|| Arc::clone(&node.engine.replicas), || Arc::clone(&node.engine.clock));
+fn spawn_optimised_tasks(supervisor: &Supervisor, parts: &Arc<Parts>, cluster_id: ClusterId) {
+    let shutdown = || parts.engine.shutdown.clone();
+    let (replicas, clock) = (|| Arc::clone(&parts.engine.replicas), || Arc::clone(&parts.engine.clock));
     supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));
-    supervisor.spawn_critical("isr", isr::run(Arc::clone(node)));
-    supervisor.spawn_critical("scan", repair::scan(Arc::clone(&node.engine), node.config.scan_rate));
+    supervisor.spawn_critical("isr", isr::run(Arc::clone(&parts.local)));
+    supervisor.spawn_critical("scan", repair::scan(Arc::clone(&parts.engine), parts.config.scan_rate));
     let seams = FollowerContext {
-        me: node.config.node_id,
+        me: parts.config.node_id,
         cluster_id,
-        dialer: node.dialer.clone(),
-        metadata: Arc::clone(&node.engine.metadata),
-        own_epoch: node.controller.watch_epoch(),
+        dialer: parts.dialer.clone(),
+        metadata: Arc::clone(&parts.engine.metadata),
+        own_epoch: parts.local.controller.watch_epoch(),
         replicas: replicas(),
         clock: clock(),
-        bulk_reads: Arc::clone(&node.engine.bulk_reads),
+        bulk_reads: Arc::clone(&parts.engine.bulk_reads),
         config: FollowerConfig {
-            throttled_rate: Some(node.config.replication.throttled_rate),
+            throttled_rate: Some(parts.config.replication.throttled_rate),
             ..FollowerConfig::default()
         },
     };

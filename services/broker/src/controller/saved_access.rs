@@ -1,7 +1,7 @@
 //! Offers the users, tokens, rules, roles and quotas of this broker's saved metadata to controllers that have
 //! lost them.
 
-use crate::node::Node;
+use crate::local::Local;
 use std::time::Duration;
 use thalweg_core::access::SET_ASIDE_ACCESS;
 use thalweg_core::metadata::MetadataImage;
@@ -17,18 +17,18 @@ const DATA: &str = "users, tokens, rules, roles and quotas";
 /// The report about `saved`, the metadata of another history. `None` if there is nothing to restore, or if
 /// the feature level does not allow it.
 pub fn report(
-    node: &Node,
+    local: &Local,
     now: &MetadataImage,
     saved: Option<&MetadataImage>,
 ) -> Option<internal::AccessReport> {
     let saved = saved.filter(|saved| now.lacks_access_of(saved));
     if saved.is_none() && now.access().restoring().is_none() {
-        node.engine.problems.clear(ProblemKind::DataSetAside, SET_ASIDE_ACCESS);
+        local.engine.problems.clear(ProblemKind::DataSetAside, SET_ASIDE_ACCESS);
         return None;
     }
     if now.feature_level() < ACCESS_RESTORE_LEVEL {
         let message = format!("this broker has saved newer {DATA} than the controllers have");
-        set_problem(node, message, "restore them with \"thalweg cluster features upgrade\"".to_owned());
+        set_problem(local, message, "restore them with \"thalweg cluster features upgrade\"".to_owned());
         return None;
     }
     let saved = saved.map(|saved| internal::SavedAccess {
@@ -42,7 +42,7 @@ pub fn report(
 }
 
 /// Tells users why the restore is not done.
-pub fn explain(node: &Node, answer: &internal::AccessAnswer) {
+pub fn explain(local: &Local, answer: &internal::AccessAnswer) {
     let restore = format!("\"thalweg cluster set-aside restore {SET_ASIDE_ACCESS}\"");
     let delete = format!("\"thalweg cluster set-aside delete {SET_ASIDE_ACCESS}\"");
     let missing: Vec<_> = answer.missing_broker_ids.iter().map(i32::to_string).collect();
@@ -64,11 +64,11 @@ pub fn explain(node: &Node, answer: &internal::AccessAnswer) {
             format!("start the missing brokers; if they are gone for good, run {restore}"),
         )
     };
-    set_problem(node, message, remedy);
+    set_problem(local, message, remedy);
 }
 
 /// Sends the access data of `saved` to the controllers. `within` is the timeout of each part.
-pub async fn send(node: &Node, saved: &MetadataImage, within: Duration) -> Result<(), ApiError> {
+pub async fn send(local: &Local, saved: &MetadataImage, within: Duration) -> Result<(), ApiError> {
     let (stamp, mut parts) = (saved.access().stamp(), (0..).zip(saved.access().parts()).peekable());
     while let Some((index, changes)) = parts.next() {
         let part = internal::AccessPart {
@@ -80,16 +80,16 @@ pub async fn send(node: &Node, saved: &MetadataImage, within: Duration) -> Resul
             owners_key: saved.owners_key().map(|key| key.to_vec().into()).unwrap_or_default(),
         };
         let request = internal::ReportDataRequest {
-            broker_id: node.config.node_id.get(),
-            broker_epoch: node.controller.epoch().map_or(-1, |epoch| epoch.get()),
+            broker_id: local.config.node_id.get(),
+            broker_epoch: local.controller.epoch().map_or(-1, |epoch| epoch.get()),
             access_part: Some(part),
             ..Default::default()
         };
-        node.controller.report_data(request, within).await?;
+        local.controller.report_data(request, within).await?;
     }
     Ok(())
 }
 
-fn set_problem(node: &Node, message: String, remedy: String) {
-    node.engine.problems.set(ProblemKind::DataSetAside, SET_ASIDE_ACCESS, message, remedy);
+fn set_problem(local: &Local, message: String, remedy: String) {
+    local.engine.problems.set(ProblemKind::DataSetAside, SET_ASIDE_ACCESS, message, remedy);
 }

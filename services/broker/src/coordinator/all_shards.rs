@@ -1,14 +1,14 @@
 //! Calls to all coordinators, for lists of what they serve.
 
-use super::call::{Caller, can_retry};
+use super::call::can_retry;
 use super::streams::Attempt;
 use crate::byte_budget::Charge;
+use crate::caller::Caller;
+use crate::coordinator::Coordinators;
 use crate::forward::LeaderRetry;
-use crate::node::Node;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{BrokerId, CoordinatorId, ErrorCode};
 use thalweg_proto::ApiError;
@@ -31,7 +31,7 @@ const UNSERVED_WAIT: Duration = Duration::from_secs(10);
 ///
 /// Errors: `COORDINATOR_NOT_AVAILABLE`, and those of the coordinators.
 pub async fn list<T>(
-    node: &Node,
+    coordinators: &Coordinators,
     caller: &Caller,
     topic: &str,
     allow_partial: bool,
@@ -39,7 +39,7 @@ pub async fn list<T>(
     items: impl Fn(Reply) -> Result<Vec<T>, ApiError>,
 ) -> Result<(Vec<T>, Vec<i32>, Charge), ApiError> {
     let (mut led, mut leaderless) = (BTreeSet::new(), BTreeSet::new());
-    if allow_partial && let Some(topic) = node.engine.metadata.snapshot().topic(topic) {
+    if allow_partial && let Some(topic) = coordinators.engine.metadata.snapshot().topic(topic) {
         for (shard, state) in topic.partitions() {
             let shards = if state.leader == BrokerId::NONE { &mut leaderless } else { &mut led };
             shards.insert(shard.get());
@@ -48,14 +48,14 @@ pub async fn list<T>(
     let waiting = if allow_partial { &caller.within(UNSERVED_WAIT) } else { caller };
     let first = (!leaderless.is_empty()).then_some(led);
     let Listed { mut found, mut charge, mut missing, error } =
-        list_shards(node, waiting, topic, first, &call, &items).await?;
-    let count = node.engine.metadata.image().topic(topic).map_or(0, |topic| topic.partitions.len());
+        list_shards(coordinators, waiting, topic, first, &call, &items).await?;
+    let count = coordinators.engine.metadata.image().topic(topic).map_or(0, |topic| topic.partitions.len());
     if let Some(error) = error.filter(|_| !allow_partial || missing.is_empty() || missing.len() >= count) {
         return Err(error);
     }
     if !leaderless.is_empty() {
         let caller = caller.within(LEADERLESS_WAIT);
-        let more = list_shards(node, &caller, topic, Some(leaderless), &call, &items).await?;
+        let more = list_shards(coordinators, &caller, topic, Some(leaderless), &call, &items).await?;
         found.extend(more.found);
         charge.grow(more.charge.bytes());
         missing.extend(more.missing);
@@ -75,7 +75,7 @@ struct Listed<T> {
 
 /// The items of the shards in `open`, or of all shards.
 async fn list_shards<T>(
-    node: &Node,
+    coordinators: &Coordinators,
     caller: &Caller,
     topic: &str,
     mut open: Option<BTreeSet<i32>>,
@@ -83,19 +83,19 @@ async fn list_shards<T>(
     items: &impl Fn(Reply) -> Result<Vec<T>, ApiError>,
 ) -> Result<Listed<T>, ApiError> {
     let until = caller.until();
-    let mut retry = LeaderRetry::new(&node.engine, until);
-    let (mut found, mut charge) = (Vec::new(), node.answers.charge(0));
+    let mut retry = LeaderRetry::new(&coordinators.engine, until);
+    let (mut found, mut charge) = (Vec::new(), coordinators.answers.charge(0));
     loop {
         retry.begin_attempt();
         let mut failed = BTreeSet::new();
         let mut last = None;
-        let (by_coordinator, unserved) = open_shards(node, topic, open.as_ref());
+        let (by_coordinator, unserved) = open_shards(coordinators, topic, open.as_ref());
         let is_unknown = by_coordinator.is_empty() && unserved.is_empty() && open.is_none();
         failed.extend(unserved);
         let mut asked: FuturesUnordered<_> = by_coordinator
             .into_iter()
             .map(|(id, shards)| {
-                let client_host = Arc::clone(&caller.host);
+                let client_host = caller.host();
                 let attempt = Attempt {
                     shard: None,
                     client_host,
@@ -104,7 +104,7 @@ async fn list_shards<T>(
                     call: call(shards.clone()),
                     trace_context: None,
                 };
-                async move { (shards, node.coordinators.ask(id, attempt).await) }
+                async move { (shards, coordinators.streams.ask(id, attempt).await) }
             })
             .collect();
         while let Some((shards, outcome)) = asked.next().await {
@@ -126,7 +126,7 @@ async fn list_shards<T>(
         if failed.is_empty() && !is_unknown {
             return Ok(Listed { found, charge, missing: failed, error: None });
         }
-        if !retry.wait(&node.engine).await {
+        if !retry.wait(&coordinators.engine).await {
             let why = last.map_or_else(|| "no coordinator serves them".to_owned(), |error| error.message);
             let message =
                 format!("{} shards of {topic} have no coordinator at the moment: {why}", failed.len());
@@ -139,11 +139,11 @@ async fn list_shards<T>(
 
 /// The open shards of each coordinator, and those that no coordinator serves.
 fn open_shards(
-    node: &Node,
+    coordinators: &Coordinators,
     topic: &str,
     open: Option<&BTreeSet<i32>>,
 ) -> (BTreeMap<CoordinatorId, Vec<i32>>, Vec<i32>) {
-    let image = node.engine.metadata.image();
+    let image = coordinators.engine.metadata.image();
     let mut by_coordinator: BTreeMap<CoordinatorId, Vec<i32>> = BTreeMap::new();
     let mut unserved = Vec::new();
     let shards = image.leases().filter(|(at, _)| at.topic.as_str() == topic);

@@ -3,12 +3,11 @@
 
 use super::exchange::{Answer, Failure, Outcome};
 use super::streams::Attempt;
-use crate::access::Access;
+use crate::caller::{COORDINATOR_WAIT, Caller};
+use crate::coordinator::Coordinators;
 use crate::forward::LeaderRetry;
-use crate::node::Node;
 use crate::trace;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::trace::to_wire;
 use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
@@ -21,63 +20,9 @@ use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
-/// How long to look for a coordinator, unless the call's deadline comes first.
-pub const COORDINATOR_WAIT: Duration = Duration::from_secs(5);
 /// If a held heartbeat fails after more than this time, a coordinator had accepted it. The search for a
 /// coordinator then starts again with its full time.
 const HELD_AFTER: Duration = Duration::from_secs(1);
-
-/// The client that makes a call.
-#[derive(Debug, Clone)]
-pub struct Caller {
-    /// The client's address, for display only.
-    pub host: Arc<str>,
-    /// What the client may do.
-    pub access: Access,
-    /// The time by which the answer must leave, if the call has a deadline.
-    pub deadline: Option<Instant>,
-    /// How long a call may take if its deadline is not earlier. Does not include the time for which a
-    /// heartbeat is held.
-    pub timeout: Duration,
-}
-
-impl Caller {
-    /// A client at `host`.
-    pub fn new(host: Arc<str>, deadline: Option<Instant>) -> Caller {
-        Caller { host, access: Access::Unlimited, deadline, timeout: COORDINATOR_WAIT }
-    }
-
-    /// The same caller with these rights.
-    pub fn with_access(self, access: &Access) -> Caller {
-        Caller { access: access.clone(), ..self }
-    }
-
-    /// This broker itself. The call may take until then.
-    pub fn of_broker(until: Instant) -> Caller {
-        let timeout = until.saturating_duration_since(Instant::now());
-        Caller { host: Arc::from(""), access: Access::Unlimited, deadline: Some(until), timeout }
-    }
-
-    /// The same caller with another timeout.
-    pub fn with_timeout(self, timeout: Duration) -> Caller {
-        Caller { timeout, ..self }
-    }
-
-    fn cap(&self, until: Instant) -> Instant {
-        self.deadline.map_or(until, |deadline| until.min(deadline))
-    }
-
-    /// The same caller with a deadline of at most `time` from now. A call that is still waiting at that time
-    /// is not executed.
-    pub fn within(&self, time: Duration) -> Caller {
-        Caller { deadline: Some(self.cap(Instant::now() + time)), ..self.clone() }
-    }
-
-    /// When a call that is not held gives up.
-    pub fn until(&self) -> Instant {
-        self.cap(Instant::now() + self.timeout)
-    }
-}
 
 /// Whether to repeat a call if nobody knows whether it was executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,9 +71,12 @@ impl fmt::Display for Subject<'_> {
 /// The shard of a subject and the coordinator that serves it, according to the current metadata.
 ///
 /// Errors: `COORDINATOR_NOT_AVAILABLE`.
-fn coordinator_of(node: &Node, subject: Subject<'_>) -> Result<(TopicPartition, CoordinatorId), ApiError> {
+fn coordinator_of(
+    coordinators: &Coordinators,
+    subject: Subject<'_>,
+) -> Result<(TopicPartition, CoordinatorId), ApiError> {
     let none = |why: String| ApiError::new(ErrorCode::CoordinatorNotAvailable, why);
-    let image = node.engine.metadata.image();
+    let image = coordinators.engine.metadata.image();
     let shard = subject
         .shard(&image)
         .ok_or_else(|| none(format!("the cluster has no coordinator for {subject} yet; retry")))?;
@@ -140,13 +88,13 @@ fn coordinator_of(node: &Node, subject: Subject<'_>) -> Result<(TopicPartition, 
 
 /// Makes a call, and repeats it until there is an answer or no time is left.
 pub async fn ask(
-    node: &Node,
+    coordinators: &Coordinators,
     caller: &Caller,
     subject: Subject<'_>,
     call: Call,
     repeat: Repeat,
 ) -> Result<Answer, ApiError> {
-    match attempt(node, caller, subject, call, repeat).await {
+    match attempt(coordinators, caller, subject, call, repeat).await {
         Ok((answer, _)) => Ok(answer),
         Err((error, _)) => Err(error),
     }
@@ -154,7 +102,7 @@ pub async fn ask(
 
 /// Like [`ask`], and also returns whether an earlier attempt may have been executed.
 pub async fn attempt(
-    node: &Node,
+    coordinators: &Coordinators,
     caller: &Caller,
     subject: Subject<'_>,
     mut call: Call,
@@ -166,10 +114,10 @@ pub async fn attempt(
     };
     // A copy of a held heartbeat is kept for another attempt only if there is memory for it.
     let waits = held_until > Instant::now();
-    let retry_charge = if waits { node.coordinators.reserve_retry(&call) } else { None };
+    let retry_charge = if waits { coordinators.streams.reserve_retry(&call) } else { None };
     let is_only_try = waits && retry_charge.is_none();
     let mut give_up = caller.until();
-    let mut retry = LeaderRetry::new(&node.engine, give_up);
+    let mut retry = LeaderRetry::new(&coordinators.engine, give_up);
     let mut may_have_run = false;
     loop {
         retry.begin_attempt();
@@ -186,7 +134,7 @@ pub async fn attempt(
             true => std::mem::replace(&mut call, Call::Cancel(internal::CancelCall {})),
             false => call.clone(),
         };
-        let failure = match ask_once(node, caller, subject, next_call, until).await {
+        let failure = match ask_once(coordinators, caller, subject, next_call, until).await {
             Ok(answer) => return Ok((answer, may_have_run)),
             Err(failure) => failure,
         };
@@ -213,22 +161,28 @@ pub async fn attempt(
         // because it is still loading the shard, that time counts against the caller's time for retries.
         if is_held && started.elapsed() > HELD_AFTER {
             give_up = caller.until();
-            retry = LeaderRetry::new(&node.engine, give_up);
+            retry = LeaderRetry::new(&coordinators.engine, give_up);
         }
-        if is_only_try || !retry.wait(&node.engine).await {
-            return Err((not_available(node, subject, &error), may_have_run));
+        if is_only_try || !retry.wait(&coordinators.engine).await {
+            return Err((not_available(coordinators, subject, &error), may_have_run));
         }
     }
 }
 
-async fn ask_once(node: &Node, caller: &Caller, subject: Subject<'_>, call: Call, until: Instant) -> Outcome {
-    let (shard, coordinator) = coordinator_of(node, subject).map_err(Failure::NotSent)?;
-    let (client_host, reader) = (Arc::clone(&caller.host), caller.access.reader());
-    let tracing = node.engine.replicas.tracing();
+async fn ask_once(
+    coordinators: &Coordinators,
+    caller: &Caller,
+    subject: Subject<'_>,
+    call: Call,
+    until: Instant,
+) -> Outcome {
+    let (shard, coordinator) = coordinator_of(coordinators, subject).map_err(Failure::NotSent)?;
+    let (client_host, reader) = (caller.host(), caller.access.reader());
+    let tracing = coordinators.engine.replicas.tracing();
     let is_traced = matches!(call, Call::EndTransaction(_)) && tracing.propagates();
     let trace_context = if is_traced { trace::current(tracing).as_ref().map(to_wire) } else { None };
     let attempt = Attempt { shard: Some(shard), client_host, reader, until, call, trace_context };
-    node.coordinators.ask(coordinator, attempt).await
+    coordinators.streams.ask(coordinator, attempt).await
 }
 
 /// Whether another attempt, perhaps at another coordinator, may succeed.
@@ -237,12 +191,12 @@ pub fn can_retry(error: &ApiError) -> bool {
 }
 
 /// The error after the last attempt: the last reason, and the coordinator that should serve the subject.
-fn not_available(node: &Node, subject: Subject<'_>, last: &ApiError) -> ApiError {
-    if node.engine.shutdown.is_triggered() {
+fn not_available(coordinators: &Coordinators, subject: Subject<'_>, last: &ApiError) -> ApiError {
+    if coordinators.engine.shutdown.is_triggered() {
         return thalweg_partition::errors::shutting_down();
     }
-    let image = node.engine.metadata.image();
-    let serving = coordinator_of(node, subject).ok().and_then(|(_, id)| image.coordinator(id));
+    let image = coordinators.engine.metadata.image();
+    let serving = coordinator_of(coordinators, subject).ok().and_then(|(_, id)| image.coordinator(id));
     let message = format!("no coordinator answered in time: {}", last.message);
     let Some(known) = serving else { return ApiError::new(ErrorCode::CoordinatorNotAvailable, message) };
     let place = format!("coordinator {} at {} should serve {subject}", known.id, known.endpoint);

@@ -91,7 +91,7 @@ pub struct QueuedCall {
     pub shard: Option<TopicPartition>,
     /// The client's address.
     pub client_host: Arc<str>,
-    /// See [`Caller::reader`](super::Caller::reader).
+    /// See [`Access::reader`](crate::access::Access::reader).
     pub reader: Option<Reader>,
     /// When the caller gives up.
     pub until: Instant,

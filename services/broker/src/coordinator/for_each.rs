@@ -2,7 +2,7 @@
 
 use super::answer_budget;
 use crate::byte_budget::Charge;
-use crate::node::Node;
+use crate::coordinator::Coordinators;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeSet;
 use thalweg_proto::ApiError;
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 64 << 20;
 /// is the error of the call. `field` is the field of the request with the names. Keep the charge as long as
 /// the results.
 pub async fn for_each<T, F>(
-    node: &Node,
+    coordinators: &Coordinators,
     field: &'static str,
     mut names: Vec<String>,
     act: impl Fn(String) -> F,
@@ -34,7 +34,7 @@ where
     let mut named = BTreeSet::new();
     names.retain(|name| named.insert(name.clone()));
     let is_single = names.len() == 1;
-    let mut charge = answer_budget::charge_results(&node.answers, names.len())?;
+    let mut charge = answer_budget::charge_results(&coordinators.answers, names.len())?;
     // Collect the futures first. With a stream that borrows its closure, the handler's future does not
     // compile ("not general enough").
     let asked: Vec<_> = names.iter().cloned().map(act).collect();

@@ -16,8 +16,11 @@ pub mod answer_budget;
 pub mod call;
 mod exchange;
 pub mod for_each;
+mod parts;
 mod streams;
 
-pub use call::{Caller, Repeat, Subject};
+pub use parts::Coordinators;
+
+pub use call::{Repeat, Subject};
 pub use exchange::unexpected_reply;
 pub use streams::CoordinatorStreams;

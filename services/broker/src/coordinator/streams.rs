@@ -77,7 +77,7 @@ pub struct Attempt {
     pub shard: Option<TopicPartition>,
     /// The client's address.
     pub client_host: Arc<str>,
-    /// See [`Caller::reader`](super::Caller::reader).
+    /// See [`Access::reader`](crate::access::Access::reader).
     pub reader: Option<Reader>,
     /// When the caller gives up.
     pub until: Instant,

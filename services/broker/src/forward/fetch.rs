@@ -11,7 +11,7 @@ use super::failure::{Failure, can_retry, field_without_routing};
 use super::leader_retry::LeaderRetry;
 use super::route::{Route, route_by_id};
 use crate::byte_budget::Charge;
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::read;
 use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_PARTITIONS, MAX_WAIT_MS};
 use futures_util::StreamExt;
@@ -36,17 +36,17 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(5);
 /// Serves one call. `deadline` is the time by which the answer must leave, if the call has a deadline. Keep
 /// the charge as long as the answer.
 pub async fn fetch(
-    node: &Node,
+    forwarder: &Forwarder,
     mut request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
-    if is_local(node, &request) {
+    if is_local(forwarder, &request) {
         if request.routing() == v1::Routing::LeaderOnly {
-            return read::fetch::fetch(node, request, deadline).await;
+            return read::fetch::fetch(&forwarder.local, request, deadline).await;
         }
         // Only a call for one partition fails as a whole if the leadership moves while it waits.
         let again = (request.partitions.len() == 1).then(|| request.clone());
-        match (read::fetch::fetch(node, request, deadline).await, again) {
+        match (read::fetch::fetch(&forwarder.local, request, deadline).await, again) {
             (Err(error), Some(again)) if error.code == ErrorCode::NotLeader => request = again,
             (answer, _) => {
                 let (mut answer, charge) = answer?;
@@ -62,33 +62,33 @@ pub async fn fetch(
     let max_wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_MAX_WAIT_MS).into());
     let capped = |until: Instant| deadline.map_or(until, |deadline| until.min(deadline));
     let wait_until = capped(Instant::now() + max_wait);
-    let mut retry = LeaderRetry::new(&node.engine, capped(wait_until.max(Instant::now() + LEADER_WAIT)));
+    let mut retry = LeaderRetry::new(&forwarder.engine, capped(wait_until.max(Instant::now() + LEADER_WAIT)));
     let is_single = request.partitions.len() == 1;
     loop {
         retry.begin_attempt();
-        let mut round = Round::new(node, &request, wait_until, capped(wait_until + ANSWER_MARGIN));
+        let mut round = Round::new(forwarder, &request, wait_until, capped(wait_until + ANSWER_MARGIN));
         round.run().await;
-        if round.bytes == 0 && round.has_temporary_error && retry.wait(&node.engine).await {
+        if round.bytes == 0 && round.has_temporary_error && retry.wait(&forwarder.engine).await {
             continue;
         }
         return round.answer(is_single);
     }
 }
 
-fn is_local(node: &Node, request: &v1::FetchRequest) -> bool {
+fn is_local(forwarder: &Forwarder, request: &v1::FetchRequest) -> bool {
     let any = v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
     // The local Fetch rejects invalid requests.
     !any || request.partitions.len() > MAX_PARTITIONS
         || request.max_wait_ms.is_some_and(|ms| ms > MAX_WAIT_MS)
         || request.partitions.iter().all(|wanted| {
-            let found = route_by_id(node, &wanted.topic, &wanted.topic_id, wanted.partition);
+            let found = route_by_id(forwarder, &wanted.topic, &wanted.topic_id, wanted.partition);
             matches!(found, Route::Local | Route::Invalid(_))
         })
 }
 
 /// One request to each leader, according to the current metadata.
 struct Round<'a> {
-    node: &'a Node,
+    forwarder: &'a Forwarder,
     request: &'a v1::FetchRequest,
     by_leader: BTreeMap<Option<BrokerId>, Vec<v1::FetchPartition>>,
     // The key `None` is this broker.
@@ -103,13 +103,13 @@ struct Round<'a> {
 
 impl<'a> Round<'a> {
     fn new(
-        node: &'a Node,
+        forwarder: &'a Forwarder,
         request: &'a v1::FetchRequest,
         wait_until: Instant,
         answer_until: Instant,
     ) -> Self {
         let mut round = Round {
-            node,
+            forwarder,
             request,
             by_leader: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -120,7 +120,7 @@ impl<'a> Round<'a> {
             answer_until,
         };
         for wanted in &request.partitions {
-            match route_by_id(node, &wanted.topic, &wanted.topic_id, wanted.partition) {
+            match route_by_id(forwarder, &wanted.topic, &wanted.topic_id, wanted.partition) {
                 Route::Local => round.by_leader.entry(None).or_default().push(wanted.clone()),
                 Route::Remote(leader) => {
                     round.by_leader.entry(Some(leader)).or_default().push(wanted.clone());
@@ -155,8 +155,8 @@ impl<'a> Round<'a> {
             .iter()
             .map(|leader| {
                 let request = self.request_for(*leader, share, waits_for_all);
-                let (node, until) = (self.node, self.answer_until);
-                async move { (*leader, ask(node, *leader, request, until).await) }
+                let (forwarder, until) = (self.forwarder, self.answer_until);
+                async move { (*leader, ask(forwarder, *leader, request, until).await) }
             })
             .collect();
         while let Some((leader, answer)) = asked.next().await {
@@ -168,7 +168,7 @@ impl<'a> Round<'a> {
     }
 
     fn request_for(&self, leader: Option<BrokerId>, share: usize, at_once: bool) -> v1::FetchRequest {
-        let most = self.node.config.limits.max_fetch_bytes;
+        let most = self.forwarder.config.limits.max_fetch_bytes;
         let wanted = self.request.max_bytes.map_or(DEFAULT_ANSWER_BYTES, |bytes| bytes as usize).min(most);
         let share = (wanted / share).max(1);
         let share = if leader.is_some() { share.min(FORWARDED_BYTES) } else { share };
@@ -227,7 +227,7 @@ impl<'a> Round<'a> {
             return Err(error.clone());
         }
         let most = self.request.max_bytes.map_or(DEFAULT_ANSWER_BYTES, |bytes| bytes as usize);
-        let mut total_charge = self.node.answers.charge(0);
+        let mut total_charge = self.forwarder.answers.charge(0);
         let mut partitions = Vec::new();
         let mut bytes = 0;
         let mut found = Vec::new();
@@ -262,23 +262,23 @@ impl<'a> Round<'a> {
 type Answer = (v1::FetchResponse, Charge);
 
 async fn ask(
-    node: &Node,
+    forwarder: &Forwarder,
     leader: Option<BrokerId>,
     request: v1::FetchRequest,
     until: Instant,
 ) -> Result<Answer, Failure> {
     let Some(leader) = leader else {
-        return read::fetch::fetch(node, request, Some(until)).await.map_err(|error| {
+        return read::fetch::fetch(&forwarder.local, request, Some(until)).await.map_err(|error| {
             if can_retry(&error) { Failure::NotDone(error) } else { Failure::Rejected(error) }
         });
     };
     // The first batch may be larger than the requested size.
-    let most = FORWARDED_BYTES + node.config.limits.max_inflated_bytes;
+    let most = FORWARDED_BYTES + forwarder.config.limits.max_inflated_bytes;
     let call = |channel, request| async move {
         ConsumerServiceClient::new(channel).max_decoding_message_size(most).fetch(request).await
     };
-    let response = node.peers.long_poll(leader, until, request, call).await?;
-    let charge = node.answers.charge(response.encoded_len());
+    let response = forwarder.peers.long_poll(leader, until, request, call).await?;
+    let charge = forwarder.answers.charge(response.encoded_len());
     Ok((response, charge))
 }
 

@@ -3,8 +3,8 @@
 
 use super::relay::{Relay, Skips};
 use super::skip_notices::SkipNotices;
+use crate::forward::Forwarder;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
 use crate::read::fetch::MAX_PARTITIONS;
 use crate::read::{Format, fetch_stream, read_bound};
 use crate::stopping::Stopping;
@@ -23,11 +23,11 @@ const RECHECK: Duration = Duration::from_millis(5);
 /// Serves one stream. This broker's own FetchStream serves streams with `ROUTING_LEADER_ONLY` and rejects
 /// invalid ones.
 pub fn serve(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     mut inbound: MessageStream<v1::FetchStreamRequest>,
 ) -> MessageStream<v1::FetchStreamResponse> {
     let opening = async move {
-        let mut stopping = node.stopping();
+        let mut stopping = Stopping::of(&forwarder.engine);
         let first = tokio::select! {
             biased;
             () = stopping.wait() => None,
@@ -35,10 +35,10 @@ pub fn serve(
         };
         match &first {
             Some(Ok(v1::FetchStreamRequest { command: Some(Command::Start(start)) }))
-                if is_relayed(&node, start) =>
+                if is_relayed(&forwarder, start) =>
             {
                 let skips = if start.report_failures { Skips::Never } else { Skips::OnceRead };
-                let relay = Relay::new(node, *start, skips);
+                let relay = Relay::new(forwarder, *start, skips);
                 let relayed =
                     Relayed { relay, skip_notices: SkipNotices::default(), inbound, stopping, done: false };
                 Either::Right(stream::unfold(relayed, |mut relayed| async move {
@@ -47,7 +47,7 @@ pub fn serve(
                 }))
             }
             _ => Either::Left(fetch_stream::serve(
-                node,
+                Arc::clone(&forwarder.local),
                 stream::iter(first).chain(inbound).boxed(),
                 MAX_PARTITIONS,
             )),
@@ -57,10 +57,10 @@ pub fn serve(
 }
 
 /// Whether to relay the stream. This broker's own stream reports what is wrong with an invalid `start`.
-fn is_relayed(node: &Node, start: &v1::FetchStreamStart) -> bool {
+fn is_relayed(forwarder: &Forwarder, start: &v1::FetchStreamStart) -> bool {
     let any = v1::Routing::try_from(start.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
     let chunk = start.max_chunk_bytes.map_or(1, |bytes| bytes as usize);
-    any && (1..=node.config.limits.max_chunk_bytes).contains(&chunk)
+    any && (1..=forwarder.config.limits.max_chunk_bytes).contains(&chunk)
         && Format::of(start.format).is_ok()
         && read_bound(start.isolation_level).is_ok()
 }

@@ -1,7 +1,7 @@
 //! Forwards the plain records of an idempotent producer to the leader of their partition.
 
+use crate::forward::Forwarder;
 use crate::metadata::topic_settings;
-use crate::node::Node;
 use crate::produce::records::{self, Target};
 use crate::produce::request::ProduceOptions;
 use thalweg_core::PartitionId;
@@ -24,7 +24,7 @@ pub fn is_idempotent(request: &v1::ProduceRequest) -> bool {
 ///
 /// A leader of an older version ignores the field `producer`, and would write a repeated request twice. It
 /// understands a batch, which contains the same values.
-pub fn encode(node: &Node, request: &mut v1::ProduceRequest) -> Result<Option<u32>, ApiError> {
+pub fn encode(forwarder: &Forwarder, request: &mut v1::ProduceRequest) -> Result<Option<u32>, ApiError> {
     let (Some(_), Some(partition), Some(Payload::Records(set))) =
         (request.producer, request.partition, &request.payload)
     else {
@@ -34,8 +34,8 @@ pub fn encode(node: &Node, request: &mut v1::ProduceRequest) -> Result<Option<u3
     let options = ProduceOptions::of(request)?;
     let target = Target::Partition(PartitionId(partition));
     let codec =
-        topic_settings(&node.engine.metadata, &request.topic).and_then(|settings| settings.compression);
-    let encoded = records::encode(&set.records, target, &options, codec, node.engine.clock.now());
+        topic_settings(&forwarder.engine.metadata, &request.topic).and_then(|settings| settings.compression);
+    let encoded = records::encode(&set.records, target, &options, codec, forwarder.engine.clock.now());
     let count = encoded.places.len() as u32;
     request.payload = encoded.groups.into_iter().next().map(|group| Payload::RecordBatch(group.batch));
     request.producer = None;

@@ -1,7 +1,7 @@
 //! The FetchStream from a relay to one leader. The leader is this broker or another one, which is called on
 //! its internal port.
 
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::read;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -43,19 +43,19 @@ pub struct LeaderStream {
 impl LeaderStream {
     /// Opens a stream to the broker `to`, which may be this one. The caller must poll the returned events.
     pub fn open(
-        node: &Arc<Node>,
+        forwarder: &Arc<Forwarder>,
         to: BrokerId,
         number: u64,
         start: &v1::FetchStreamStart,
     ) -> Result<(LeaderStream, BoxStream<'static, Event>), ApiError> {
         let (commands, queued) = mpsc::channel(QUEUE);
         let requests = ReceiverStream::new(queued);
-        let answers = if to == node.config.node_id {
-            read::fetch_stream::serve(Arc::clone(node), requests.map(Ok).boxed(), MAX_PARTITIONS)
+        let answers = if to == forwarder.config.node_id {
+            read::fetch_stream::serve(Arc::clone(&forwarder.local), requests.map(Ok).boxed(), MAX_PARTITIONS)
         } else {
-            let channel = node.peers.stream(to)?;
+            let channel = forwarder.peers.stream(to)?;
             // The leader respects the requested chunk size, but a single batch may be larger.
-            let most = node.config.limits.max_inflated_bytes + node.config.limits.max_chunk_bytes;
+            let most = forwarder.config.limits.max_inflated_bytes + forwarder.config.limits.max_chunk_bytes;
             let mut client = ConsumerServiceClient::new(channel).max_decoding_message_size(most);
             let opening = async move { client.fetch_stream(requests).await.map(tonic::Response::into_inner) };
             opening.into_stream().try_flatten().boxed()

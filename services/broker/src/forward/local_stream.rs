@@ -2,7 +2,7 @@
 
 use super::failure::{field_without_routing, results_without_routing};
 use crate::access::Access;
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::produce::fence::Writer;
 use crate::produce::stream as own;
 use futures_util::stream::BoxStream;
@@ -33,14 +33,17 @@ pub struct LocalStream {
 
 impl LocalStream {
     /// Opens the stream for a client with these rights.
-    pub fn open(node: &Arc<Node>, access: Access) -> LocalStream {
+    pub fn open(forwarder: &Arc<Forwarder>, access: Access) -> LocalStream {
         let (requests, queued) = mpsc::channel(QUEUE);
         // Skip the first message of this stream: the client already has it.
-        let answers =
-            own::serve(Arc::clone(node), ReceiverStream::new(queued).boxed(), Writer::Client(access))
-                .skip(1)
-                .map_ok(without_routing)
-                .boxed();
+        let answers = own::serve(
+            Arc::clone(&forwarder.writes),
+            ReceiverStream::new(queued).boxed(),
+            Writer::Client(access),
+        )
+        .skip(1)
+        .map_ok(without_routing)
+        .boxed();
         LocalStream { requests: Some(requests), answers }
     }
 

@@ -21,6 +21,7 @@ mod leader_retry;
 mod leader_stream;
 mod local_stream;
 mod metered;
+mod parts;
 mod peers;
 mod pieces;
 pub mod produce;
@@ -32,6 +33,8 @@ mod skip_notices;
 mod split_request;
 pub mod tail;
 pub mod transactions;
+
+pub use parts::Forwarder;
 
 pub use leader_retry::LeaderRetry;
 pub use peers::Peers;

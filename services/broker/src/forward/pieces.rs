@@ -1,8 +1,8 @@
 //! Writes plain records that exceed one batch as several batches, one after the other.
 
 use super::produce::send;
+use crate::forward::Forwarder;
 use crate::metadata::topic_settings;
-use crate::node::Node;
 use crate::produce::records::{self, Target};
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use std::ops::Range;
@@ -21,50 +21,50 @@ const HEADER_OVERHEAD: usize = 10;
 
 /// The request's records and the topic's settings, if the records are valid and may not fit one batch.
 pub fn oversized<'a>(
-    node: &Node,
+    forwarder: &Forwarder,
     request: &'a v1::ProduceRequest,
 ) -> Option<(&'a [v1::Record], TopicSettings)> {
     let Some(Payload::Records(v1::RecordSet { records })) = &request.payload else { return None };
     if records.len() < 2 {
         return None;
     }
-    let settings = topic_settings(&node.engine.metadata, &request.topic)?;
+    let settings = topic_settings(&forwarder.engine.metadata, &request.topic)?;
     let is_large = HEADER_LEN + records.iter().map(size).sum::<usize>() > settings.max_message_bytes;
     (is_large && records::check(records).is_ok()).then_some((records, settings))
 }
 
 /// Writes the records of a request that names its partition: in one batch if they fit, and otherwise in several.
 pub async fn produce_to_one(
-    node: &Node,
+    forwarder: &Forwarder,
     request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    let Some((records, settings)) = oversized(node, &request) else {
-        return send(node, request, until).await;
+    let Some((records, settings)) = oversized(forwarder, &request) else {
+        return send(forwarder, request, until).await;
     };
     // They may fit after all, for example with compression. Without acks, the leader does not tell.
     if !has_no_answer(&request) {
-        match send(node, request.clone(), until).await {
+        match send(forwarder, request.clone(), until).await {
             Err(error) if error.code == ErrorCode::MessageTooLarge => {}
             answer => return answer,
         }
     }
     let pieces = cut(records, settings.max_message_bytes);
     // An invalid record must fail the request before any piece is written.
-    let (options, now) = (ProduceOptions::of(&request)?, node.engine.clock.now());
+    let (options, now) = (ProduceOptions::of(&request)?, forwarder.engine.clock.now());
     for piece in &pieces {
         let target = Target::Partition(PartitionId(0));
         for group in
             records::encode(&records[piece.clone()], target, &options, settings.compression, now).groups
         {
-            check_batch(group.batch, &settings, node.config.limits.max_inflated_bytes, now, "records")?;
+            check_batch(group.batch, &settings, forwarder.config.limits.max_inflated_bytes, now, "records")?;
         }
     }
-    send_pieces(node, request, pieces, until).await
+    send_pieces(forwarder, request, pieces, until).await
 }
 
 async fn send_pieces(
-    node: &Node,
+    forwarder: &Forwarder,
     mut request: v1::ProduceRequest,
     pieces: Vec<Range<usize>>,
     until: Instant,
@@ -82,7 +82,7 @@ async fn send_pieces(
             producer: request.producer.map(|producer| advance(producer, piece.start)),
             ..request.clone()
         };
-        match send(node, part, until).await {
+        match send(forwarder, part, until).await {
             Ok(answer) => append(&mut whole, answer),
             // An earlier attempt has written this piece, but perhaps not the later ones.
             Err(error) if error.code == ErrorCode::DuplicateSequence => forgotten = Some(error),

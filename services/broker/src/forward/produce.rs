@@ -8,7 +8,7 @@ use super::pieces::{oversized, produce_to_one};
 use super::route::{Route, leads_all, route_by_id};
 use super::split_request::{merge, split};
 use crate::access::Access;
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{unary, weight};
@@ -20,24 +20,25 @@ use tokio::time::Instant;
 
 /// Serves one call. `deadline` is the time by which the answer must leave, if the call has a deadline.
 pub async fn produce(
-    node: &Node,
+    forwarder: &Forwarder,
     request: v1::ProduceRequest,
     deadline: Option<Instant>,
 ) -> Result<v1::ProduceResponse, ApiError> {
     if request.routing() == v1::Routing::LeaderOnly {
-        return unary::produce(node, request, Writer::Client(Access::Unlimited), deadline).await;
+        return unary::produce(&forwarder.writes, request, Writer::Client(Access::Unlimited), deadline).await;
     }
     // If this broker loses the leadership before the acks, it repeats an idempotent write at the next leader.
     let is_repeatable = request.partition.is_some() && is_idempotent(&request) && !has_no_answer(&request);
-    let is_local = is_local(node, &request);
+    let is_local = is_local(forwarder, &request);
     if is_local && !is_repeatable {
-        let answer = unary::produce(node, request, Writer::Client(Access::Unlimited), deadline).await;
+        let answer =
+            unary::produce(&forwarder.writes, request, Writer::Client(Access::Unlimited), deadline).await;
         let mut answer = answer.map_err(without_routing)?;
         results_without_routing(&mut answer);
         return Ok(answer);
     }
     // A local write charges its memory by itself.
-    let Some(_charge) = node.in_flight.try_charge(if is_local { 0 } else { weight(&request) }) else {
+    let Some(_charge) = forwarder.in_flight.try_charge(if is_local { 0 } else { weight(&request) }) else {
         return Err(ApiError::new(
             ErrorCode::Throttled,
             "the memory limit for unacknowledged records is reached; retry after a pause",
@@ -48,8 +49,8 @@ pub async fn produce(
     let until = Instant::now() + ProduceOptions::of(&request)?.timeout;
     let until = deadline.map_or(until, |deadline| until.min(deadline));
     let answer = match request.partition {
-        Some(_) => produce_to_one(node, request, until).await,
-        None => produce_to_many(node, request, until).await,
+        Some(_) => produce_to_one(forwarder, request, until).await,
+        None => produce_to_many(forwarder, request, until).await,
     };
     match answer {
         Err(error) if without_acks => {
@@ -69,25 +70,25 @@ pub async fn produce(
 
 /// Whether this broker handles the request itself, because it leads the partitions and the records fit one
 /// batch, or because the request is invalid.
-pub fn is_local(node: &Node, request: &v1::ProduceRequest) -> bool {
+pub fn is_local(forwarder: &Forwarder, request: &v1::ProduceRequest) -> bool {
     use v1::produce_request::Payload;
     let any = v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
     if !any || ProduceOptions::of(request).is_err() {
         return true;
     }
-    if oversized(node, request).is_some() {
+    if oversized(forwarder, request).is_some() {
         return false;
     }
     match (&request.payload, request.partition) {
         (None, _) | (Some(Payload::RecordBatch(_)), None) => true,
         (_, Some(partition)) => {
-            let route = route_by_id(node, &request.topic, &request.topic_id, partition);
+            let route = route_by_id(forwarder, &request.topic, &request.topic_id, partition);
             matches!(route, Route::Local | Route::Invalid(_))
         }
         (Some(Payload::Records(set)), None) => {
             crate::produce::records::check(&set.records).is_err()
-                || node.engine.metadata.partition_count(&request.topic).is_none()
-                || leads_all(node, &request.topic)
+                || forwarder.engine.metadata.partition_count(&request.topic).is_none()
+                || leads_all(forwarder, &request.topic)
         }
     }
 }
@@ -95,29 +96,34 @@ pub fn is_local(node: &Node, request: &v1::ProduceRequest) -> bool {
 /// Sends a request that names its partition to the leader, as one batch. Retries until `until` while no leader
 /// has done anything. An idempotent request is also retried if its leader changes or stops.
 pub async fn send(
-    node: &Node,
+    forwarder: &Forwarder,
     mut request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
     let partition = request.partition.unwrap_or(-1);
     request.routing = v1::Routing::LeaderOnly as i32;
-    let encoded = idempotent::encode(node, &mut request)?;
+    let encoded = idempotent::encode(forwarder, &mut request)?;
     let names_id = !request.topic_id.is_empty();
     let is_repeatable = is_idempotent(&request);
     // The error of an earlier attempt that may have written the batch.
     let mut earlier = None;
-    let mut retry = LeaderRetry::new(&node.engine, until);
+    let mut retry = LeaderRetry::new(&forwarder.engine, until);
     loop {
         retry.begin_attempt();
         if !names_id {
             // A leader that has not learned of a deletion yet would write to the deleted topic.
-            let known = node.engine.known_topic(&request.topic);
+            let known = forwarder.engine.known_topic(&request.topic);
             request.topic_id = known.map(|known| known.id.0.to_vec().into()).unwrap_or_default();
         }
-        let outcome = match route_by_id(node, &request.topic, &request.topic_id, partition) {
+        let outcome = match route_by_id(forwarder, &request.topic, &request.topic_id, partition) {
             Route::Local => {
-                match unary::produce(node, request.clone(), Writer::Client(Access::Unlimited), Some(until))
-                    .await
+                match unary::produce(
+                    &forwarder.writes,
+                    request.clone(),
+                    Writer::Client(Access::Unlimited),
+                    Some(until),
+                )
+                .await
                 {
                     Err(error) if can_retry(&error) => Err(Failure::NotDone(error)),
                     Err(error) => Err(Failure::Rejected(error)),
@@ -126,7 +132,8 @@ pub async fn send(
             }
             Route::Remote(leader) => {
                 request.timeout_ms = remaining_ms(until);
-                node.peers
+                forwarder
+                    .peers
                     .call(leader, until, request.clone(), |channel, request| async move {
                         ProducerServiceClient::new(channel).produce(request).await
                     })
@@ -149,7 +156,7 @@ pub async fn send(
                 (without_routing(error), is_interrupted && is_repeatable)
             }
         };
-        if !may_retry || !retry.wait(&node.engine).await {
+        if !may_retry || !retry.wait(&forwarder.engine).await {
             // Only this error tells what has become of an earlier attempt.
             let mut error = earlier.filter(|_| error.code != ErrorCode::DuplicateSequence).unwrap_or(error);
             if encoded.is_some() && error.field.as_deref() == Some("record_batch") {
@@ -165,16 +172,16 @@ pub async fn send(
 
 /// Splits a request without a partition by the keys of its records.
 async fn produce_to_many(
-    node: &Node,
+    forwarder: &Forwarder,
     request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    let parts = split(node, request)?;
+    let parts = split(forwarder, request)?;
     let (requests, places) = (parts.requests, parts.places);
     let mut answers: Vec<_> = stream::iter(requests.into_iter().enumerate())
         .map(|(at, request)| async move {
             let partition = request.partition.unwrap_or(-1);
-            (at, partition, produce_to_one(node, request, until).await)
+            (at, partition, produce_to_one(forwarder, request, until).await)
         })
         .buffer_unordered(PARTS_AT_ONCE)
         .collect()

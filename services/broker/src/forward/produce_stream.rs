@@ -15,9 +15,9 @@ use super::produce::is_local;
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
-use crate::grpc::ignored;
+use crate::forward::Forwarder;
+use crate::ignored;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
 use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::stream_commit::too_early;
@@ -39,13 +39,13 @@ use tonic::{Code, Status};
 
 /// Serves one stream of a client with these rights.
 pub fn serve(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     access: Access,
     mut inbound: MessageStream<v1::ProduceStreamRequest>,
 ) -> MessageStream<v1::ProduceStreamResponse> {
-    let opened = stream::iter([Ok(own::opened(&node))]);
+    let opened = stream::iter([Ok(own::opened(&forwarder.writes))]);
     let choosing = async move {
-        let mut stopping = node.stopping();
+        let mut stopping = Stopping::of(&forwarder.engine);
         let first = tokio::select! {
             biased;
             () = stopping.wait() => None,
@@ -54,14 +54,14 @@ pub fn serve(
         let any = matches!(&first, Some(Ok(request)) if is_any(request));
         let inbound = stream::iter(first).chain(inbound).inspect(warn_once(any)).boxed();
         if any {
-            let state = Forwarding::new(node, access, inbound);
+            let state = Forwarding::new(forwarder, access, inbound);
             Either::Right(stream::unfold(state, |mut state| async move {
                 let message = state.next().await?;
                 Some((message, state))
             }))
         } else {
             // Skip the first message of this stream: the client already has it.
-            Either::Left(own::serve(node, inbound, Writer::Client(access)).skip(1))
+            Either::Left(own::serve(Arc::clone(&forwarder.writes), inbound, Writer::Client(access)).skip(1))
         }
     };
     opened.chain(choosing.flatten_stream()).boxed()
@@ -120,7 +120,7 @@ enum State {
 }
 
 struct Forwarding {
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     access: Access,
     inbound: MessageStream<v1::ProduceStreamRequest>,
     stopping: Stopping,
@@ -139,11 +139,15 @@ struct Forwarding {
 }
 
 impl Forwarding {
-    fn new(node: Arc<Node>, access: Access, inbound: MessageStream<v1::ProduceStreamRequest>) -> Self {
+    fn new(
+        forwarder: Arc<Forwarder>,
+        access: Access,
+        inbound: MessageStream<v1::ProduceStreamRequest>,
+    ) -> Self {
         Forwarding {
             access,
-            stopping: node.stopping(),
-            node,
+            stopping: Stopping::of(&forwarder.engine),
+            forwarder,
             inbound,
             state: State::Open,
             local: None,
@@ -181,9 +185,9 @@ impl Forwarding {
 
     /// Waits for the next event and handles it.
     async fn step(&mut self) -> Option<Outbound> {
-        let limits = &self.node.config.limits;
+        let limits = &self.forwarder.config.limits;
         let open = matches!(self.state, State::Open);
-        let room = self.node.in_flight.has_room();
+        let room = self.forwarder.in_flight.has_room();
         let has_budget = self.pending.len() < limits.stream_in_flight_requests
             && self.bytes < limits.stream_in_flight_bytes
             && room;
@@ -198,7 +202,7 @@ impl Forwarding {
             () = self.stopping.wait(), if open => {
                 self.state = State::Ending(Err(errors::shutting_down().to_status()));
                 self.held = None;
-                self.give_up_at = Some(Instant::now() + self.node.config.intervals.answer_grace);
+                self.give_up_at = Some(Instant::now() + self.forwarder.config.intervals.answer_grace);
                 // The local stream also sees the stop and sends the error as its last message.
                 None
             }
@@ -228,7 +232,7 @@ impl Forwarding {
                 None
             }
             () = wait_for_room(full), if !has_room => None,
-            () = self.node.in_flight.room(), if wanted && !room => None,
+            () = self.forwarder.in_flight.room(), if wanted && !room => None,
         }
     }
 
@@ -244,7 +248,7 @@ impl Forwarding {
             }
             Some(Ok(request)) => self.dispatch(request),
             Some(Err(status)) => {
-                let most = self.node.config.limits.max_request_bytes;
+                let most = self.forwarder.config.limits.max_request_bytes;
                 // The transport returns this status for a message that exceeds its size limit.
                 let status = match status.code() {
                     Code::OutOfRange if ApiError::from_status(&status).is_none() => ApiError::new(
@@ -279,10 +283,10 @@ impl Forwarding {
             return self.refuse(request.correlation_id, too_early());
         }
         let local = request.commit.is_some()
-            || request.produce.as_ref().is_none_or(|produce| is_local(&self.node, produce));
+            || request.produce.as_ref().is_none_or(|produce| is_local(&self.forwarder, produce));
         match (&mut self.local, local) {
             (None, true) if self.pending.is_empty() => {
-                let opened = LocalStream::open(&self.node, self.access.clone());
+                let opened = LocalStream::open(&self.forwarder, self.access.clone());
                 opened.send(request);
                 self.local = Some(opened);
             }
@@ -308,12 +312,12 @@ impl Forwarding {
             answers: vec![(-1, Some(Err(error)))],
             places: Vec::new(),
             unanswered: 0,
-            charge: self.node.in_flight.charge(0),
+            charge: self.forwarder.in_flight.charge(0),
         });
     }
 
     fn forward(&mut self, request: v1::ProduceStreamRequest) {
-        let caller = trace::of_stream(self.node.engine.replicas.tracing(), &request);
+        let caller = trace::of_stream(self.forwarder.engine.replicas.tracing(), &request);
         let v1::ProduceStreamRequest { correlation_id, produce, .. } = request;
         let Some(produce) = produce else { return };
         let bytes = weight(&produce);
@@ -324,7 +328,7 @@ impl Forwarding {
             answers: Vec::new(),
             places: Vec::new(),
             unanswered: 0,
-            charge: self.node.in_flight.charge(bytes),
+            charge: self.forwarder.in_flight.charge(bytes),
         };
         self.bytes += bytes;
         let number = self.first_number + self.pending.len() as u64;
@@ -352,7 +356,7 @@ impl Forwarding {
             (Some(_), Some(_)) => Ok((Parts { requests: vec![produce], places: Vec::new() }, until)),
             (Some(v1::produce_request::Payload::Records(set)), None) => {
                 crate::produce::records::check(&set.records)?;
-                Ok((split(&self.node, produce)?, until))
+                Ok((split(&self.forwarder, produce)?, until))
             }
             (Some(_), None) => {
                 Err(ApiError::invalid("partition", "an encoded batch needs its partition named"))
@@ -373,9 +377,9 @@ impl Forwarding {
     fn start(&mut self, key: Key) {
         let Some(part) = self.queues.get(&key).and_then(VecDeque::front) else { return };
         let (entry, at, until) = (part.entry, part.at, part.until);
-        let (node, request) = (Arc::clone(&self.node), part.request.clone());
+        let (forwarder, request) = (Arc::clone(&self.forwarder), part.request.clone());
         let caller = part.caller.clone();
-        let answer = async move { (key, entry, at, produce_to_one(&node, request, until).await) };
+        let answer = async move { (key, entry, at, produce_to_one(&forwarder, request, until).await) };
         self.running.push(match caller {
             Some(caller) => answer.with_context(remote(caller)).boxed(),
             None => answer.boxed(),

@@ -20,7 +20,7 @@ use super::leader_retry::LeaderRetry;
 use super::leader_stream::{Event, LeaderStream};
 use super::route::{Route, route};
 use super::skip_notices::skipped_records;
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::read::credit::Credit;
 use crate::read::{decode, partition_error};
 use futures_util::StreamExt;
@@ -61,7 +61,7 @@ pub enum Skips {
 
 /// The partitions of one stream.
 pub struct Relay {
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     start: v1::FetchStreamStart,
     skips: Skips,
     credit: Credit,
@@ -150,11 +150,11 @@ impl Assigned {
 
 impl Relay {
     /// A relay without partitions. The caller has checked `start`.
-    pub fn new(node: Arc<Node>, start: v1::FetchStreamStart, skips: Skips) -> Relay {
-        let retry = LeaderRetry::new(&node.engine, Instant::now() + FOREVER);
-        let versions = node.engine.replicas.watch();
+    pub fn new(forwarder: Arc<Forwarder>, start: v1::FetchStreamStart, skips: Skips) -> Relay {
+        let retry = LeaderRetry::new(&forwarder.engine, Instant::now() + FOREVER);
+        let versions = forwarder.engine.replicas.watch();
         Relay {
-            node,
+            forwarder,
             start,
             skips,
             credit: Credit::default(),
@@ -272,11 +272,11 @@ impl Relay {
             if let Some(broken) = broken {
                 self.drop_stream(broken);
             }
-            let (node, any_without_leader, check_at) =
-                (&self.node, !self.without_leader.is_empty(), self.check_leaders_at);
+            let (forwarder, any_without_leader, check_at) =
+                (&self.forwarder, !self.without_leader.is_empty(), self.check_leaders_at);
             tokio::select! {
                 Some((number, event)) = self.events.next() => self.handle_event(number, event),
-                true = self.retry.wait(&node.engine), if any_without_leader => self.assign_to_leaders(),
+                true = self.retry.wait(&forwarder.engine), if any_without_leader => self.assign_to_leaders(),
                 Ok(()) = self.versions.changed(), if check_at.is_none() => {
                     self.check_leaders_at = Some(Instant::now() + REPLACED_LEADER_GRACE);
                 }
@@ -428,7 +428,7 @@ impl Relay {
     /// ever.
     fn leave_replaced_leaders(&mut self) {
         let mut left: Vec<Key> = {
-            let image = self.node.engine.metadata.image();
+            let image = self.forwarder.engine.metadata.image();
             let is_replaced = |(topic, partition): &Key, assigned: &Assigned| {
                 let Some((at, found)) = assigned.at.zip(image.topic(topic)) else { return false };
                 let leader = found.partition(PartitionId(*partition)).map(|partition| partition.leader);
@@ -468,7 +468,7 @@ impl Relay {
         let mut by_leader: BTreeMap<BrokerId, Vec<v1::FetchStreamPartition>> = BTreeMap::new();
         for key in std::mem::take(&mut self.without_leader) {
             let Some(assigned) = self.assigned.get_mut(&key) else { continue };
-            let topic = self.node.engine.known_topic(&key.0).map(|topic| topic.id);
+            let topic = self.forwarder.engine.known_topic(&key.0).map(|topic| topic.id);
             match assigned.follow(topic, Instant::now()) {
                 FollowAction::Proceed => {}
                 FollowAction::Wait => {
@@ -481,8 +481,8 @@ impl Relay {
                     continue;
                 }
             }
-            let leader = match route(&self.node, &key.0, key.1) {
-                Route::Local => self.node.config.node_id,
+            let leader = match route(&self.forwarder, &key.0, key.1) {
+                Route::Local => self.forwarder.config.node_id,
                 Route::Remote(leader) => leader,
                 Route::NoLeader(_) if !self.start.report_failures => {
                     self.without_leader.push(key);
@@ -510,7 +510,7 @@ impl Relay {
     fn send_to(&mut self, leader: BrokerId, partitions: Vec<v1::FetchStreamPartition>) {
         if !self.leader_streams.contains_key(&leader) {
             let number = self.new_number();
-            match LeaderStream::open(&self.node, leader, number, &self.start) {
+            match LeaderStream::open(&self.forwarder, leader, number, &self.start) {
                 Ok((leader_stream, events)) => {
                     self.events.push(events);
                     self.leader_streams.insert(leader, leader_stream);

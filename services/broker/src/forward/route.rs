@@ -1,6 +1,6 @@
 //! Finds the broker that leads a partition, according to this broker's metadata.
 
-use crate::node::Node;
+use crate::forward::Forwarder;
 use thalweg_core::topic_changes::KnownTopic;
 use thalweg_core::{BrokerId, ErrorCode, PartitionId};
 use thalweg_partition::errors::another_topic;
@@ -21,25 +21,29 @@ pub enum Route {
 }
 
 /// Finds the leader of a partition.
-pub fn route(node: &Node, topic: &str, partition: i32) -> Route {
+pub fn route(forwarder: &Forwarder, topic: &str, partition: i32) -> Route {
     let leader = {
-        let image = node.engine.metadata.image();
+        let image = forwarder.engine.metadata.image();
         let found = image.topic(topic).and_then(|topic| topic.partition(PartitionId(partition)).cloned());
         found.map(|partition| partition.leader)
     };
     match leader {
-        Some(leader) if leader != BrokerId::NONE && leader != node.config.node_id => Route::Remote(leader),
-        Some(leader) if leader == node.config.node_id => {
-            match node.engine.replicas.find(topic, PartitionId(partition)) {
-                Lookup::Found(replica) if replica.leading().is_some() && node.engine.is_current(&replica) => {
+        Some(leader) if leader != BrokerId::NONE && leader != forwarder.config.node_id => {
+            Route::Remote(leader)
+        }
+        Some(leader) if leader == forwarder.config.node_id => {
+            match forwarder.engine.replicas.find(topic, PartitionId(partition)) {
+                Lookup::Found(replica)
+                    if replica.leading().is_some() && forwarder.engine.is_current(&replica) =>
+                {
                     Route::Local
                 }
                 Lookup::Failed(error) => Route::Invalid(error),
                 // The metadata names this broker before its replica has become the leader.
-                _ => Route::NoLeader(node.engine.not_led_here(topic, partition)),
+                _ => Route::NoLeader(forwarder.engine.not_led_here(topic, partition)),
             }
         }
-        _ => match node.engine.not_led_here(topic, partition) {
+        _ => match forwarder.engine.not_led_here(topic, partition) {
             error if error.code == ErrorCode::LeaderNotAvailable => Route::NoLeader(error),
             error => Route::Invalid(error),
         },
@@ -48,24 +52,24 @@ pub fn route(node: &Node, topic: &str, partition: i32) -> Route {
 
 /// Finds the leader of a partition of the topic with this id. If `topic_id` is empty, any topic with this
 /// name matches.
-pub fn route_by_id(node: &Node, topic: &str, topic_id: &[u8], partition: i32) -> Route {
+pub fn route_by_id(forwarder: &Forwarder, topic: &str, topic_id: &[u8], partition: i32) -> Route {
     if !matches!(topic_id.len(), 0 | 16) {
         return Route::Invalid(ApiError::invalid("topic_id", "a topic's id has 16 bytes"));
     }
     let is_another = |known: KnownTopic| !topic_id.is_empty() && known.id.0 != *topic_id;
-    match node.engine.known_topic(topic).is_some_and(is_another) {
+    match forwarder.engine.known_topic(topic).is_some_and(is_another) {
         true => Route::Invalid(another_topic(topic)),
-        false => route(node, topic, partition),
+        false => route(forwarder, topic, partition),
     }
 }
 
 /// Whether this broker leads all partitions of a topic. `false` if the topic does not exist.
-pub fn leads_all(node: &Node, topic: &str) -> bool {
-    let Some(count) = node.engine.metadata.partition_count(topic) else { return false };
+pub fn leads_all(forwarder: &Forwarder, topic: &str) -> bool {
+    let Some(count) = forwarder.engine.metadata.partition_count(topic) else { return false };
     (0..count).all(|partition| {
         matches!(
-            node.engine.replicas.find(topic, PartitionId(partition as i32)),
-            Lookup::Found(replica) if replica.leading().is_some() && node.engine.is_current(&replica)
+            forwarder.engine.replicas.find(topic, PartitionId(partition as i32)),
+            Lookup::Found(replica) if replica.leading().is_some() && forwarder.engine.is_current(&replica)
         )
     })
 }

@@ -4,7 +4,7 @@ use super::PARTS_AT_ONCE;
 use super::failure::{Failure, can_retry};
 use super::leader_retry::LeaderRetry;
 use super::route::{Route, route_by_id};
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::read::list_offsets::{self, MAX_PARTITIONS};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::{StreamExt, stream};
@@ -33,86 +33,92 @@ pub fn listing_limits(partitions: usize, until: Instant) -> (Instant, Instant) {
 
 /// Serves ListOffsets for a listing. Retries temporary errors within the [`listing_limits`].
 pub async fn list_available_offsets(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::ListOffsetsRequest,
     until: Instant,
 ) -> Result<v1::ListOffsetsResponse, ApiError> {
     let (leader_until, until) = listing_limits(request.partitions.len(), until);
-    list_offsets_with_leader_limit(node, request, leader_until, until).await
+    list_offsets_with_leader_limit(forwarder, request, leader_until, until).await
 }
 
 /// Looks up offsets. Retries temporary errors until `until`.
 pub async fn list_offsets(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::ListOffsetsRequest,
     until: Instant,
 ) -> Result<v1::ListOffsetsResponse, ApiError> {
-    list_offsets_with_leader_limit(node, request, until, until).await
+    list_offsets_with_leader_limit(forwarder, request, until, until).await
 }
 
 /// Like `list_offsets`, but waits only until `leader_until` for partitions that have no leader. Leaders
 /// have until `until` to answer.
 pub async fn list_offsets_with_leader_limit(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::ListOffsetsRequest,
     leader_until: Instant,
     until: Instant,
 ) -> Result<v1::ListOffsetsResponse, ApiError> {
     let v1::ListOffsetsRequest { partitions, isolation_level, routing } = &request;
     if !is_forwarded(*routing, partitions.len(), MAX_PARTITIONS) {
-        return list_offsets::list_offsets(node, request).await;
+        return list_offsets::list_offsets(Arc::clone(&forwarder.local), request).await;
     }
     let isolation_level = *isolation_level;
-    let ask = |node: Arc<Node>, leader: Option<BrokerId>, partitions: Vec<v1::ListOffsetsPartition>| {
-        let routing = v1::Routing::LeaderOnly as i32;
-        let request = v1::ListOffsetsRequest { partitions, isolation_level, routing };
-        async move {
-            let answer = match leader {
-                None => list_offsets::list_offsets(node, request).await.map_err(local_failure)?,
-                Some(leader) => {
-                    let call = |channel, request| async move {
-                        ConsumerServiceClient::new(channel).list_offsets(request).await
-                    };
-                    node.peers.call(leader, until, request, call).await?
-                }
-            };
-            Ok(answer.results)
-        }
-        .boxed()
-    };
-    let results = scatter(&node, request.partitions, leader_until, ask).await?;
+    let ask =
+        |forwarder: Arc<Forwarder>, leader: Option<BrokerId>, partitions: Vec<v1::ListOffsetsPartition>| {
+            let routing = v1::Routing::LeaderOnly as i32;
+            let request = v1::ListOffsetsRequest { partitions, isolation_level, routing };
+            async move {
+                let answer = match leader {
+                    None => list_offsets::list_offsets(Arc::clone(&forwarder.local), request)
+                        .await
+                        .map_err(local_failure)?,
+                    Some(leader) => {
+                        let call = |channel, request| async move {
+                            ConsumerServiceClient::new(channel).list_offsets(request).await
+                        };
+                        forwarder.peers.call(leader, until, request, call).await?
+                    }
+                };
+                Ok(answer.results)
+            }
+            .boxed()
+        };
+    let results = scatter(&forwarder, request.partitions, leader_until, ask).await?;
     Ok(v1::ListOffsetsResponse { results })
 }
 
 /// Serves DeleteRecords. Retries temporary errors until `until`.
 pub async fn delete_records(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::DeleteRecordsRequest,
     until: Instant,
 ) -> Result<v1::DeleteRecordsResponse, ApiError> {
     let v1::DeleteRecordsRequest { partitions, routing, force } = &request;
     let force = *force;
     if !is_forwarded(*routing, partitions.len(), MAX_PARTITIONS) {
-        return list_offsets::delete_records(node, request).await;
+        return list_offsets::delete_records(Arc::clone(&forwarder.local), request).await;
     }
-    let ask = |node: Arc<Node>, leader: Option<BrokerId>, partitions: Vec<v1::DeleteRecordsPartition>| {
-        let routing = v1::Routing::LeaderOnly as i32;
-        let request = v1::DeleteRecordsRequest { partitions, routing, force };
-        async move {
-            let answer = match leader {
-                None => list_offsets::delete_records(node, request).await.map_err(local_failure)?,
-                Some(leader) => {
-                    let call = |channel, request| async move {
-                        AdminServiceClient::new(channel).delete_records(request).await
-                    };
-                    node.peers.call(leader, until, request, call).await?
-                }
-            };
-            Ok(answer.results)
-        }
-        .boxed()
-    };
-    let results = scatter(&node, request.partitions, until, ask).await?;
+    let ask =
+        |forwarder: Arc<Forwarder>, leader: Option<BrokerId>, partitions: Vec<v1::DeleteRecordsPartition>| {
+            let routing = v1::Routing::LeaderOnly as i32;
+            let request = v1::DeleteRecordsRequest { partitions, routing, force };
+            async move {
+                let answer = match leader {
+                    None => list_offsets::delete_records(Arc::clone(&forwarder.local), request)
+                        .await
+                        .map_err(local_failure)?,
+                    Some(leader) => {
+                        let call = |channel, request| async move {
+                            AdminServiceClient::new(channel).delete_records(request).await
+                        };
+                        forwarder.peers.call(leader, until, request, call).await?
+                    }
+                };
+                Ok(answer.results)
+            }
+            .boxed()
+        };
+    let results = scatter(&forwarder, request.partitions, until, ask).await?;
     Ok(v1::DeleteRecordsResponse { results })
 }
 
@@ -148,22 +154,22 @@ pub(super) type Answering<R> = BoxFuture<'static, Result<Vec<R>, Failure>>;
 /// Asks each leader for its partitions and repeats this for partitions that moved. Returns the results in the
 /// order of the request.
 pub(super) async fn scatter<W: PartitionRequest>(
-    node: &Arc<Node>,
+    forwarder: &Arc<Forwarder>,
     wanted: Vec<W>,
     until: Instant,
-    ask: impl Fn(Arc<Node>, Option<BrokerId>, Vec<W>) -> Answering<W::Result>,
+    ask: impl Fn(Arc<Forwarder>, Option<BrokerId>, Vec<W>) -> Answering<W::Result>,
 ) -> Result<Vec<W::Result>, ApiError> {
     let is_single = wanted.len() == 1;
     let mut results: Vec<Option<Result<W::Result, ApiError>>> = wanted.iter().map(|_| None).collect();
     let mut open: Vec<usize> = (0..wanted.len()).collect();
-    let mut retry = LeaderRetry::new(&node.engine, until);
+    let mut retry = LeaderRetry::new(&forwarder.engine, until);
     loop {
         retry.begin_attempt();
         let mut retriable = Vec::new();
         let mut by_leader: BTreeMap<Option<BrokerId>, Vec<usize>> = BTreeMap::new();
         for at in open {
             let (topic, partition) = wanted[at].partition();
-            match route_by_id(node, topic, wanted[at].topic_id(), partition) {
+            match route_by_id(forwarder, topic, wanted[at].topic_id(), partition) {
                 Route::Local => by_leader.entry(None).or_default().push(at),
                 Route::Remote(leader) => by_leader.entry(Some(leader)).or_default().push(at),
                 Route::Invalid(error) => results[at] = Some(Err(error)),
@@ -177,7 +183,7 @@ pub(super) async fn scatter<W: PartitionRequest>(
             .into_iter()
             .map(|(leader, asked)| {
                 let partitions = asked.iter().map(|at| wanted[*at].clone()).collect();
-                let answer = ask(Arc::clone(node), leader, partitions);
+                let answer = ask(Arc::clone(forwarder), leader, partitions);
                 async move { (asked, answer.await) }
             })
             .collect();
@@ -185,7 +191,7 @@ pub(super) async fn scatter<W: PartitionRequest>(
         while let Some((asked, answer)) = answers.next().await {
             record_answer::<W>(&asked, answer, &mut results, &mut retriable);
         }
-        if retriable.is_empty() || !retry.wait(&node.engine).await {
+        if retriable.is_empty() || !retry.wait(&forwarder.engine).await {
             break;
         }
         open = retriable;

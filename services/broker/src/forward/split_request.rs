@@ -1,6 +1,6 @@
 //! Splits the plain records of one request by partition, and merges the answers.
 
-use crate::node::Node;
+use crate::forward::Forwarder;
 use rand::Rng;
 use std::collections::HashMap;
 use thalweg_core::partitioner::partition_for_key;
@@ -20,12 +20,12 @@ pub struct Parts {
 /// which is chosen at random.
 ///
 /// Errors: `UNKNOWN_TOPIC`.
-pub fn split(node: &Node, request: v1::ProduceRequest) -> Result<Parts, ApiError> {
-    let count = node
+pub fn split(forwarder: &Forwarder, request: v1::ProduceRequest) -> Result<Parts, ApiError> {
+    let count = forwarder
         .engine
         .metadata
         .partition_count(&request.topic)
-        .ok_or_else(|| node.engine.not_led_here(&request.topic, 0))?;
+        .ok_or_else(|| forwarder.engine.not_led_here(&request.topic, 0))?;
     let keyless = PartitionId(rand::rng().random_range(0..count) as i32);
     Ok(split_by(request, |record| match &record.key {
         Some(key) => partition_for_key(key, count),

@@ -8,7 +8,7 @@
 use super::relay::{Relay, Skips};
 use super::scatter;
 use super::skip_notices::SkipNotices;
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::read::fetch::MAX_PARTITIONS;
 use crate::stopping::Stopping;
 use bytes::Bytes;
@@ -33,17 +33,17 @@ const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 /// Opens the stream. Errors are the same as for Fetch, and they end the call.
 pub async fn tail(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::TailRequest,
     deadline: Option<Instant>,
 ) -> Result<impl Stream<Item = Result<v1::TailResponse, Status>> + use<>, ApiError> {
     crate::read::read_bound(request.isolation_level)?;
     // Subscribe to metadata changes before the lookup, so that no later change is missed.
-    let versions = node.engine.metadata.watch();
-    let (topic, partitions) = partitions(&node, &request)?;
+    let versions = forwarder.engine.metadata.watch();
+    let (topic, partitions) = partitions(&forwarder, &request)?;
     let until = Instant::now() + LEADER_WAIT;
     let until = deadline.map_or(until, |deadline| until.min(deadline));
-    let offsets = OffsetBounds { node: &node, request: &request, partitions: &partitions, until };
+    let offsets = OffsetBounds { forwarder: &forwarder, request: &request, partitions: &partitions, until };
     let (starts, ends) = offsets.find().await?;
 
     let mut open = HashMap::new();
@@ -69,12 +69,12 @@ pub async fn tail(
         max_chunk_bytes: Some(CHUNK_BYTES),
         routing: v1::Routing::AnyBroker as i32,
     };
-    let stopping = node.stopping();
-    let mut relay = Relay::new(Arc::clone(&node), start, Skips::Always);
+    let stopping = Stopping::of(&forwarder.engine);
+    let mut relay = Relay::new(Arc::clone(&forwarder), start, Skips::Always);
     relay.allow(v1::FetchStreamCredit { bytes: u64::MAX, records: None });
     relay.assign(assigned);
     let tail = Tail {
-        node,
+        forwarder,
         relay,
         skip_notices: SkipNotices::default(),
         followed: (request.partitions.is_empty() && !request.until_end).then_some(topic),
@@ -96,14 +96,14 @@ fn partition_at(topic: &str, partition: i32, offset: i64) -> v1::FetchStreamPart
 }
 
 /// The current topic, and the partitions of it that the request wants.
-fn partitions(node: &Node, request: &v1::TailRequest) -> Result<(KnownTopic, Vec<i32>), ApiError> {
+fn partitions(forwarder: &Forwarder, request: &v1::TailRequest) -> Result<(KnownTopic, Vec<i32>), ApiError> {
     if request.topic.is_empty() {
         return Err(ApiError::invalid("topic", "name the topic to read"));
     }
     if request.partitions.len() > MAX_PARTITIONS {
         return Err(ApiError::invalid("partitions", format!("name at most {MAX_PARTITIONS} partitions")));
     }
-    let topic = node.engine.known_topic(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
+    let topic = forwarder.engine.known_topic(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
     // Remove duplicates and sort.
     let wanted: BTreeSet<i32> = request.partitions.iter().copied().collect();
     let wanted =
@@ -113,7 +113,7 @@ fn partitions(node: &Node, request: &v1::TailRequest) -> Result<(KnownTopic, Vec
 
 /// Finds the start and end offsets for this request.
 struct OffsetBounds<'a> {
-    node: &'a Arc<Node>,
+    forwarder: &'a Arc<Forwarder>,
     request: &'a v1::TailRequest,
     partitions: &'a [i32],
     until: Instant,
@@ -179,7 +179,7 @@ impl OffsetBounds<'_> {
             isolation_level,
             routing: v1::Routing::AnyBroker as i32,
         };
-        let answer = scatter::list_offsets(Arc::clone(self.node), request, self.until).await?;
+        let answer = scatter::list_offsets(Arc::clone(self.forwarder), request, self.until).await?;
         let offset = |result: v1::ListOffsetsResult| match &result.error {
             Some(error) => Err(ApiError::from_proto(error)),
             None => Ok(result.offset),
@@ -189,7 +189,7 @@ impl OffsetBounds<'_> {
 }
 
 struct Tail {
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     topic: String,
     relay: Relay,
     skip_notices: SkipNotices,
@@ -237,7 +237,7 @@ impl Tail {
     }
 
     fn read_new_partitions(&mut self) {
-        let Some(now) = self.node.engine.known_topic(&self.topic) else { return };
+        let Some(now) = self.forwarder.engine.known_topic(&self.topic) else { return };
         let new = now.new_since(self.followed.replace(now));
         // The relay itself restarts the partitions that the previous topic also had.
         let new = new.filter(|partition| !self.relay.has(&self.topic, *partition));

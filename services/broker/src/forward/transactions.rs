@@ -4,7 +4,7 @@ use super::failure::Failure;
 use super::leader_retry::LeaderRetry;
 use super::route::{Route, route};
 use super::scatter::{PartitionRequest, is_forwarded, listing_limits, local_failure, scatter};
-use crate::node::Node;
+use crate::forward::Forwarder;
 use crate::transaction::partition::{self, MAX_PARTITIONS};
 use futures_util::future::FutureExt;
 use std::sync::Arc;
@@ -15,34 +15,36 @@ use tokio::time::Instant;
 
 /// Serves DescribeProducers. Retries temporary errors within the [`listing_limits`].
 pub async fn describe_producers(
-    node: Arc<Node>,
+    forwarder: Arc<Forwarder>,
     request: v1::DescribeProducersRequest,
     until: Instant,
 ) -> Result<v1::DescribeProducersResponse, ApiError> {
     let v1::DescribeProducersRequest { partitions, only_open_transactions, routing } = &request;
     if !is_forwarded(*routing, partitions.len(), MAX_PARTITIONS) {
-        return partition::describe_producers(&node, request);
+        return partition::describe_producers(&forwarder.writes.transactions, request);
     }
     let only_open_transactions = *only_open_transactions;
     let (leader_until, until) = listing_limits(partitions.len(), until);
-    let ask = |node: Arc<Node>, leader: Option<BrokerId>, partitions: Vec<v1::ProducersPartition>| {
-        let routing = v1::Routing::LeaderOnly as i32;
-        let request = v1::DescribeProducersRequest { partitions, only_open_transactions, routing };
-        async move {
-            let answer = match leader {
-                None => partition::describe_producers(&node, request).map_err(local_failure)?,
-                Some(leader) => {
-                    let call = |channel, request| async move {
-                        TransactionServiceClient::new(channel).describe_producers(request).await
-                    };
-                    node.peers.call(leader, until, request, call).await?
-                }
-            };
-            Ok(answer.partitions)
-        }
-        .boxed()
-    };
-    let partitions = scatter(&node, request.partitions, leader_until, ask).await?;
+    let ask =
+        |forwarder: Arc<Forwarder>, leader: Option<BrokerId>, partitions: Vec<v1::ProducersPartition>| {
+            let routing = v1::Routing::LeaderOnly as i32;
+            let request = v1::DescribeProducersRequest { partitions, only_open_transactions, routing };
+            async move {
+                let answer = match leader {
+                    None => partition::describe_producers(&forwarder.writes.transactions, request)
+                        .map_err(local_failure)?,
+                    Some(leader) => {
+                        let call = |channel, request| async move {
+                            TransactionServiceClient::new(channel).describe_producers(request).await
+                        };
+                        forwarder.peers.call(leader, until, request, call).await?
+                    }
+                };
+                Ok(answer.partitions)
+            }
+            .boxed()
+        };
+    let partitions = scatter(&forwarder, request.partitions, leader_until, ask).await?;
     Ok(v1::DescribeProducersResponse { partitions })
 }
 
@@ -68,20 +70,26 @@ impl PartitionRequest for v1::ProducersPartition {
 }
 
 /// Aborts a transaction that hangs in one partition. Retries temporary errors until `until`.
-pub async fn abort(node: &Node, wanted: v1::PartitionTransaction, until: Instant) -> Result<(), ApiError> {
-    let mut retry = LeaderRetry::new(&node.engine, until);
+pub async fn abort(
+    forwarder: &Forwarder,
+    wanted: v1::PartitionTransaction,
+    until: Instant,
+) -> Result<(), ApiError> {
+    let mut retry = LeaderRetry::new(&forwarder.engine, until);
     let mut may_be_aborted = false;
     loop {
         retry.begin_attempt();
-        let outcome = match route(node, &wanted.topic, wanted.partition) {
-            Route::Local => partition::abort(node, &wanted, until).await.map_err(local_failure),
+        let outcome = match route(forwarder, &wanted.topic, wanted.partition) {
+            Route::Local => {
+                partition::abort(&forwarder.writes.transactions, &wanted, until).await.map_err(local_failure)
+            }
             Route::Remote(leader) => {
                 let request =
                     v1::AbortTransactionRequest { partition: Some(wanted.clone()), ..Default::default() };
                 let call = |channel, request| async move {
                     TransactionServiceClient::new(channel).abort_transaction(request).await
                 };
-                node.peers.call(leader, until, request, call).await.map(drop)
+                forwarder.peers.call(leader, until, request, call).await.map(drop)
             }
             Route::NoLeader(error) => Err(Failure::NotDone(error)),
             Route::Invalid(error) => Err(Failure::Rejected(error)),
@@ -96,7 +104,7 @@ pub async fn abort(node: &Node, wanted: v1::PartitionTransaction, until: Instant
         if may_be_aborted && error.code == ErrorCode::InvalidTransactionState {
             return Ok(());
         }
-        if !may_retry || !retry.wait(&node.engine).await {
+        if !may_retry || !retry.wait(&forwarder.engine).await {
             return Err(error);
         }
     }

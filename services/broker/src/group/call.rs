@@ -5,9 +5,10 @@
 //! have been created again, and the call was meant for the old one.
 
 use crate::byte_budget::Charge;
+use crate::caller::Caller;
 use crate::coordinator::call::{ask, attempt};
-use crate::coordinator::{Caller, Repeat, Subject, unexpected_reply};
-use crate::node::Node;
+use crate::coordinator::{Repeat, Subject, unexpected_reply};
+use crate::group::Groups;
 use crate::transaction::join::Transaction;
 use thalweg_core::ErrorCode;
 use thalweg_core::group::GroupId;
@@ -19,12 +20,14 @@ use thalweg_proto::{ApiError, v1};
 /// Sends a heartbeat. A heartbeat with `max_wait_ms` may take that time in addition to the search for a
 /// coordinator.
 pub async fn heartbeat(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     request: v1::HeartbeatRequest,
 ) -> Result<v1::HeartbeatResponse, ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::Heartbeat(request), Repeat::Safe).await? {
+    match ask(&groups.coordinators, caller, Subject::Group(group), Call::Heartbeat(request), Repeat::Safe)
+        .await?
+    {
         (Reply::Heartbeat(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
@@ -32,12 +35,14 @@ pub async fn heartbeat(
 
 /// Sends a heartbeat that leaves the group. If the member is unknown after a first attempt, it has left.
 pub async fn leave(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     request: v1::HeartbeatRequest,
 ) -> Result<(), ApiError> {
-    match attempt(node, caller, Subject::Group(group), Call::Heartbeat(request), Repeat::Safe).await {
+    match attempt(&groups.coordinators, caller, Subject::Group(group), Call::Heartbeat(request), Repeat::Safe)
+        .await
+    {
         Ok(_) => Ok(()),
         Err((error, true)) if matches!(error.code, ErrorCode::UnknownMember | ErrorCode::UnknownGroup) => {
             Ok(())
@@ -48,12 +53,14 @@ pub async fn leave(
 
 /// Commits offsets.
 pub async fn commit(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     request: v1::CommitOffsetsRequest,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::CommitOffsets(request), Repeat::Safe).await? {
+    match ask(&groups.coordinators, caller, Subject::Group(group), Call::CommitOffsets(request), Repeat::Safe)
+        .await?
+    {
         (Reply::CommitOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
@@ -61,7 +68,7 @@ pub async fn commit(
 
 /// Commits offsets as a part of a transaction that the group's shard has joined.
 pub async fn commit_in_transaction(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     transaction: &Transaction,
@@ -72,7 +79,7 @@ pub async fn commit_in_transaction(
         producer_epoch: transaction.producer_epoch.get().into(),
         commit: Some(request),
     });
-    match ask(node, caller, Subject::Group(group), call, Repeat::Safe).await? {
+    match ask(&groups.coordinators, caller, Subject::Group(group), call, Repeat::Safe).await? {
         (Reply::CommitTransactionOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
@@ -80,12 +87,12 @@ pub async fn commit_in_transaction(
 
 /// Reads committed offsets. Keep the charge as long as the answer.
 pub async fn fetch_offsets(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     request: v1::FetchOffsetsRequest,
 ) -> Result<(v1::FetchOffsetsResponse, Charge), ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::FetchOffsets(request), Repeat::Safe)
+    match ask(&groups.coordinators, caller, Subject::Group(group), Call::FetchOffsets(request), Repeat::Safe)
         .await
         .map_err(|error| without_topic(caller, error))?
     {
@@ -108,13 +115,14 @@ fn without_topic(caller: &Caller, error: ApiError) -> ApiError {
 
 /// Describes one group. Keep the charge as long as the answer.
 pub async fn describe(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
 ) -> Result<(v1::GroupDescription, Charge), ApiError> {
     let request = v1::DescribeGroupsRequest { group_ids: vec![group.to_string()] };
     let (reply, charge) =
-        ask(node, caller, Subject::Group(group), Call::DescribeGroup(request), Repeat::Safe).await?;
+        ask(&groups.coordinators, caller, Subject::Group(group), Call::DescribeGroup(request), Repeat::Safe)
+            .await?;
     let Reply::DescribeGroup(mut answer) = reply else { return Err(unexpected_reply()) };
     let result = answer.groups.pop().ok_or_else(unexpected_reply)?;
     match (result.error, result.group) {
@@ -125,9 +133,15 @@ pub async fn describe(
 }
 
 /// Deletes one group. If the group is unknown after a first attempt, it was deleted.
-pub async fn delete(node: &Node, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
+pub async fn delete(groups: &Groups, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
     let request = v1::DeleteGroupsRequest { group_ids: vec![group.to_string()] };
-    let deleting = attempt(node, caller, Subject::Group(group), Call::DeleteGroup(request), Repeat::Never);
+    let deleting = attempt(
+        &groups.coordinators,
+        caller,
+        Subject::Group(group),
+        Call::DeleteGroup(request),
+        Repeat::Never,
+    );
     let ((reply, _), may_have_run) = match deleting.await {
         Ok(answer) => answer,
         Err((error, true)) if error.code == ErrorCode::UnknownGroup => return Ok(()),
@@ -144,14 +158,20 @@ pub async fn delete(node: &Node, caller: &Caller, group: &GroupId) -> Result<(),
 
 /// Deletes committed offsets of one group.
 pub async fn delete_offsets(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     request: v1::DeleteOffsetsRequest,
 ) -> Result<v1::DeleteOffsetsResponse, ApiError> {
-    match ask(node, caller, Subject::Group(group), Call::DeleteOffsets(request), Repeat::Never)
-        .await
-        .map_err(|error| without_topic(caller, error))?
+    match ask(
+        &groups.coordinators,
+        caller,
+        Subject::Group(group),
+        Call::DeleteOffsets(request),
+        Repeat::Never,
+    )
+    .await
+    .map_err(|error| without_topic(caller, error))?
     {
         (Reply::DeleteOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),

@@ -1,7 +1,7 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
 use crate::access::Access;
-use crate::node::Node;
+use crate::group::Groups;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
@@ -193,7 +193,7 @@ pub fn topic_name(name: &str, field: &str) -> Result<TopicName, ApiError> {
 /// Checks partitions that are listed by topic. In the result each topic has its name, even if the request has
 /// only the topic id. The id of a topic that the caller may not see is treated like an unknown id.
 pub fn topics(
-    node: &Node,
+    groups: &Groups,
     access: &Access,
     mut topics: Vec<v1::TopicPartitions>,
     field: &str,
@@ -202,7 +202,7 @@ pub fn topics(
     if count > MAX_PARTITIONS {
         return Err(ApiError::invalid(field, format!("name at most {MAX_PARTITIONS} partitions")));
     }
-    let image = node.engine.metadata.image();
+    let image = groups.engine.metadata.image();
     for topic in &mut topics {
         indexes(&topic.partitions, &format!("{field}.partitions"))?;
         let id = match topic.topic_id.is_empty() {

@@ -2,9 +2,10 @@
 
 use super::{call, check};
 use crate::byte_budget::Charge;
+use crate::caller::Caller;
 use crate::coordinator::for_each::for_each;
-use crate::coordinator::{Caller, all_shards, answer_budget, unexpected_reply};
-use crate::node::Node;
+use crate::coordinator::{all_shards, answer_budget, unexpected_reply};
+use crate::group::Groups;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
@@ -18,7 +19,7 @@ const MAX_STATES: usize = 16;
 /// Serves ListGroups. Without `allow_partial`, the answer has the groups of all shards, or the call fails.
 /// Keep the charge as long as the answer.
 pub async fn list(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::ListGroupsRequest,
 ) -> Result<(v1::ListGroupsResponse, Charge), ApiError> {
@@ -31,9 +32,11 @@ pub async fn list(
         Call::ListGroups(internal::ListShardGroupsRequest { shards, request: Some(request.clone()) })
     };
     let listed =
-        all_shards::list(node, caller, OFFSETS_TOPIC, request.allow_partial, call, |reply| match reply {
-            Reply::ListGroups(answer) => Ok(answer.groups),
-            _ => Err(unexpected_reply()),
+        all_shards::list(&groups.coordinators, caller, OFFSETS_TOPIC, request.allow_partial, call, |reply| {
+            match reply {
+                Reply::ListGroups(answer) => Ok(answer.groups),
+                _ => Err(unexpected_reply()),
+            }
         });
     let (mut groups, missing_shards, charge) = listed.await?;
     groups.sort_by(|a: &v1::ListedGroup, b| a.group_id.cmp(&b.group_id));
@@ -45,12 +48,12 @@ pub async fn list(
 /// Serves DescribeGroups. If the request names exactly one group, its error is the error of the call. Keep
 /// the charge as long as the answer.
 pub async fn describe(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::DescribeGroupsRequest,
 ) -> Result<(v1::DescribeGroupsResponse, Charge), ApiError> {
-    let described = for_each_group(node, request.group_ids, |id| async move {
-        let (group, charge) = call::describe(node, caller, &check::group(&id, "group_ids")?).await?;
+    let described = for_each_group(groups, request.group_ids, |id| async move {
+        let (group, charge) = call::describe(groups, caller, &check::group(&id, "group_ids")?).await?;
         Ok((v1::GroupResult { group_id: id, group: Some(group), error: None }, charge))
     });
     let (groups, charge) = described.await?;
@@ -60,13 +63,13 @@ pub async fn describe(
 /// Serves DeleteGroups. If the request names exactly one group, its error is the error of the call. Keep the
 /// charge as long as the answer.
 pub async fn delete(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::DeleteGroupsRequest,
 ) -> Result<(v1::DeleteGroupsResponse, Charge), ApiError> {
-    let deleted = for_each_group(node, request.group_ids, |id| async move {
-        call::delete(node, caller, &check::group(&id, "group_ids")?).await?;
-        Ok((v1::GroupResult { group_id: id, group: None, error: None }, node.answers.charge(0)))
+    let deleted = for_each_group(groups, request.group_ids, |id| async move {
+        call::delete(groups, caller, &check::group(&id, "group_ids")?).await?;
+        Ok((v1::GroupResult { group_id: id, group: None, error: None }, groups.answers.charge(0)))
     });
     let (results, charge) = deleted.await?;
     Ok((v1::DeleteGroupsResponse { results }, charge))
@@ -74,7 +77,7 @@ pub async fn delete(
 
 /// Calls `act` for each group.
 async fn for_each_group<F>(
-    node: &Node,
+    groups: &Groups,
     ids: Vec<String>,
     act: impl Fn(String) -> F,
 ) -> Result<(Vec<v1::GroupResult>, Charge), ApiError>
@@ -83,13 +86,13 @@ where
 {
     let failed =
         |id, error: &ApiError| v1::GroupResult { group_id: id, group: None, error: Some(error.to_proto()) };
-    for_each(node, "group_ids", ids, act, failed).await
+    for_each(&groups.coordinators, "group_ids", ids, act, failed).await
 }
 
 /// Serves DeleteOffsets. If the request names exactly one partition, its error is the error of the call. Keep
 /// the charge as long as the answer.
 pub async fn delete_offsets(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     mut request: v1::DeleteOffsetsRequest,
 ) -> Result<(v1::DeleteOffsetsResponse, Charge), ApiError> {
@@ -97,12 +100,12 @@ pub async fn delete_offsets(
     if request.topics.is_empty() {
         return Err(ApiError::invalid("topics", "name at least one topic"));
     }
-    request.topics = check::topics(node, &caller.access, request.topics, "topics")?;
+    request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
     let is_single = matches!(request.topics.as_slice(), [topic] if topic.partitions.len() == 1);
     // A topic without partitions stands for all of its partitions.
     let count = if is_single { 1 } else { check::MAX_PARTITIONS };
-    let mut charge = answer_budget::charge_results(&node.answers, count)?;
-    let answer = call::delete_offsets(node, caller, &group, request).await?;
+    let mut charge = answer_budget::charge_results(&groups.answers, count)?;
+    let answer = call::delete_offsets(groups, caller, &group, request).await?;
     charge.grow(answer.encoded_len());
     match answer.results.as_slice() {
         [only] if is_single => match &only.error {

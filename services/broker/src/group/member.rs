@@ -3,8 +3,9 @@
 
 use super::{call, check, cursor};
 use crate::byte_budget::Charge;
-use crate::coordinator::{Caller, Subject, answer_budget};
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::coordinator::{Subject, answer_budget};
+use crate::group::Groups;
 use crate::transaction::join::{Transaction, join};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
@@ -19,13 +20,13 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(100);
 
 /// Serves Heartbeat.
 pub async fn heartbeat(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     mut request: v1::HeartbeatRequest,
 ) -> Result<v1::HeartbeatResponse, ApiError> {
     let group = check::heartbeat(&request)?;
     if request.member_epoch < MemberEpoch::JOIN.0 {
-        call::leave(node, caller, &group, request.clone()).await?;
+        call::leave(groups, caller, &group, request.clone()).await?;
         return Ok(v1::HeartbeatResponse { member_epoch: request.member_epoch, ..Default::default() });
     }
     // An answer after the caller's deadline would be lost.
@@ -35,12 +36,12 @@ pub async fn heartbeat(
         let most = u32::try_from(left).unwrap_or(u32::MAX);
         request.max_wait_ms = request.max_wait_ms.map(|wait| wait.min(most));
     }
-    call::heartbeat(node, caller, &group, request).await
+    call::heartbeat(groups, caller, &group, request).await
 }
 
 /// Serves Leave.
 pub async fn leave(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::LeaveRequest,
 ) -> Result<v1::LeaveResponse, ApiError> {
@@ -59,7 +60,7 @@ pub async fn leave(
         leaving_epoch: request.leaving_epoch,
         ..Default::default()
     };
-    call::leave(node, caller, &group, leave_request).await?;
+    call::leave(groups, caller, &group, leave_request).await?;
     Ok(v1::LeaveResponse {})
 }
 
@@ -74,36 +75,47 @@ pub enum CommitKind<'a> {
 
 impl CommitKind<'_> {
     /// Prepares the commits of a call, after the call was checked.
-    async fn begin(self, node: &Node, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
+    async fn begin(self, groups: &Groups, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
         let CommitKind::InTransaction(transaction) = self else { return Ok(()) };
-        let shard = Subject::Group(group).shard(&node.engine.metadata.image());
+        let shard = Subject::Group(group).shard(&groups.engine.metadata.image());
         let shard = shard.ok_or_else(|| {
             let message = "the cluster has no coordinator for groups yet; retry";
             ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
         })?;
-        join(node, caller, transaction, [(shard.topic.as_str(), shard.partition.get())]).await.map(drop)
+        join(&groups.transactions, caller, transaction, [(shard.topic.as_str(), shard.partition.get())])
+            .await
+            .map(drop)
     }
 
     async fn commit(
         self,
-        node: &Node,
+        groups: &Groups,
         caller: &Caller,
         group: &GroupId,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, ApiError> {
         match self {
-            CommitKind::AtOnce => call::commit(node, caller, group, request).await,
+            CommitKind::AtOnce => call::commit(groups, caller, group, request).await,
             CommitKind::InTransaction(transaction) => {
-                call::commit_in_transaction(node, caller, group, transaction, request).await
+                call::commit_in_transaction(groups, caller, group, transaction, request).await
             }
         }
     }
 }
 
+/// Serves CommitOffsets.
+pub async fn commit_at_once(
+    groups: &Groups,
+    caller: &Caller,
+    request: v1::CommitOffsetsRequest,
+) -> Result<(v1::CommitOffsetsResponse, Charge), ApiError> {
+    commit(groups, caller, request, CommitKind::AtOnce).await
+}
+
 /// Serves CommitOffsets and AddOffsets. If the request names exactly one partition, its error is the error of
 /// the call. Keep the charge as long as the answer.
 pub async fn commit(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     mut request: v1::CommitOffsetsRequest,
     kind: CommitKind<'_>,
@@ -114,14 +126,14 @@ pub async fn commit(
         check::member(&request.member_id, "member_id")?;
     }
     if !request.cursor.is_empty() {
-        return commit_cursor(node, caller, request, kind).await;
+        return commit_cursor(groups, caller, request, kind).await;
     }
     check::offsets(&request.offsets, "offsets")?;
     let is_single = request.offsets.len() == 1;
     request.cursor.clear();
-    let mut charge = answer_budget::charge_commit_results(&node.answers, request.offsets.len());
-    kind.begin(node, caller, &group).await?;
-    let answer = kind.commit(node, caller, &group, request).await?;
+    let mut charge = answer_budget::charge_commit_results(&groups.answers, request.offsets.len());
+    kind.begin(groups, caller, &group).await?;
+    let answer = kind.commit(groups, caller, &group, request).await?;
     charge.grow(answer.encoded_len());
     match answer.results.as_slice() {
         [only] if is_single => match &only.error {
@@ -133,7 +145,7 @@ pub async fn commit(
 }
 
 async fn commit_cursor(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::CommitOffsetsRequest,
     kind: CommitKind<'_>,
@@ -143,13 +155,13 @@ async fn commit_cursor(
     }
     let group = check::group(&request.group_id, "group_id")?;
     let cursor = cursor::Cursor::decode(&request.cursor, &request.group_id, &request.member_id)?;
-    let mut charge = answer_budget::charge_commit_results(&node.answers, cursor.partitions.len());
+    let mut charge = answer_budget::charge_commit_results(&groups.answers, cursor.partitions.len());
     // Commit all offsets of the cursor, in the order of topic and partition, even those that the cursor has
     // as committed. Another member may have taken the partition or changed the offset since, and only the
     // coordinator knows what is durable.
     let mut results = Vec::new();
     let mut offsets = Vec::new();
-    let image = node.engine.metadata.snapshot();
+    let image = groups.engine.metadata.snapshot();
     let mut partitions: Vec<_> = cursor
         .partitions
         .iter()
@@ -165,7 +177,7 @@ async fn commit_cursor(
         offsets.push((results.len() - 1, state.to_commit(topic.as_str(), *at)));
     }
     if !offsets.is_empty() {
-        kind.begin(node, caller, &group).await?;
+        kind.begin(groups, caller, &group).await?;
     }
     for part in offsets.chunks(check::MAX_PARTITIONS) {
         let request = v1::CommitOffsetsRequest {
@@ -178,7 +190,7 @@ async fn commit_cursor(
             commit_number: cursor.number.map(|number| number.number),
             ..Default::default()
         };
-        let answer = kind.commit(node, caller, &group, request).await?;
+        let answer = kind.commit(groups, caller, &group, request).await?;
         for ((at, _), result) in part.iter().zip(answer.results) {
             results[*at].error = result.error;
         }
@@ -190,7 +202,7 @@ async fn commit_cursor(
 
 /// Serves FetchOffsets. Keep the charge as long as the answer.
 pub async fn fetch_offsets(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     mut request: v1::FetchOffsetsRequest,
 ) -> Result<(v1::FetchOffsetsResponse, Charge), ApiError> {
@@ -198,6 +210,6 @@ pub async fn fetch_offsets(
     if !request.member_id.is_empty() {
         check::member(&request.member_id, "member_id")?;
     }
-    request.topics = check::topics(node, &caller.access, request.topics, "topics")?;
-    call::fetch_offsets(node, caller, &group, request).await
+    request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
+    call::fetch_offsets(groups, caller, &group, request).await
 }

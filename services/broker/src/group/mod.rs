@@ -11,10 +11,14 @@
 pub mod call;
 mod check;
 mod cursor;
+pub mod in_transaction;
 pub mod list;
 pub mod member;
 pub mod options;
+mod parts;
 pub mod poll;
 pub mod reset;
 mod start_offsets;
 pub mod subscribe;
+
+pub use parts::Groups;

@@ -1,7 +1,7 @@
 //! The options of a member, for Subscribe and Join.
 
 use super::check;
-use crate::node::Node;
+use crate::group::Groups;
 use crate::read::{Format, read_bound};
 use std::time::Duration;
 use thalweg_core::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
@@ -54,8 +54,8 @@ impl Reset {
 }
 
 /// The topics that a subscription names and that do not exist.
-pub fn missing_topics(node: &Node, subscription: &v1::GroupSubscription) -> Vec<String> {
-    let image = node.engine.metadata.image();
+pub fn missing_topics(groups: &Groups, subscription: &v1::GroupSubscription) -> Vec<String> {
+    let image = groups.engine.metadata.image();
     subscription.topics.iter().filter(|name| image.topic(name).is_none()).cloned().collect()
 }
 

@@ -18,8 +18,8 @@ use super::options::Options;
 use super::start_offsets::{self, StartQuery};
 use super::{call, check};
 use crate::byte_budget::Charge;
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::group::Groups;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(50);
 
 /// Serves Join.
 pub async fn join(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::JoinRequest,
 ) -> Result<v1::JoinResponse, ApiError> {
@@ -65,7 +65,7 @@ pub async fn join(
         attempt += 1;
         let joining =
             v1::HeartbeatRequest { max_wait_ms: Some(JOIN_WAIT_MS), ..options.join_request(attempt) };
-        let answer = call::heartbeat(node, caller, &options.group, joining).await?;
+        let answer = call::heartbeat(groups, caller, &options.group, joining).await?;
         let epoch = MemberEpoch(answer.member_epoch);
         if epoch > MemberEpoch::JOIN {
             break (epoch, answer);
@@ -83,7 +83,7 @@ pub async fn join(
         instance: options.instance.as_ref().map(ToString::to_string).unwrap_or_default(),
         session: session.or(options.session).unwrap_or(DEFAULT_SESSION_TIMEOUT),
         auto_commit: options.auto_commit,
-        committed_at: node.engine.clock.now(),
+        committed_at: groups.engine.clock.now(),
         reset: options.reset,
         format: options.format,
         isolation: options.isolation,
@@ -104,7 +104,7 @@ fn is_commit_due(last: Timestamp, now: Timestamp, every: Duration) -> bool {
 
 /// Serves Poll. Keep the charge as long as the answer.
 pub async fn poll(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     request: v1::PollRequest,
 ) -> Result<(v1::PollResponse, Charge), ApiError> {
@@ -112,13 +112,16 @@ pub async fn poll(
     // partitions from a member that has continued since. So the poll gets a deadline.
     let wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_WAIT_MS).into());
     let caller = &caller.within(wait + EXTRA_TIME);
-    let mut polling = Polling::begin(node, caller, &request)?;
-    let wanted = PollLimits::of(node, caller, &request)?;
+    let mut polling = Polling::begin(groups, caller, &request)?;
+    let wanted = PollLimits::of(groups, caller, &request)?;
     polling.commit_if_due().await?;
     polling.seek(&request.seek)?;
     polling.update_assignment().await?;
     let found = polling.read(&wanted).await?;
-    Ok(polling.answer(found))
+    let (answer, mut charge) = polling.answer(found);
+    // The cursor grows with the number of partitions of the member, so it counts too.
+    charge.grow(answer.cursor.len());
+    Ok((answer, charge))
 }
 
 /// The checked limits of the request.
@@ -131,8 +134,8 @@ struct PollLimits {
 }
 
 impl PollLimits {
-    fn of(node: &Node, caller: &Caller, request: &v1::PollRequest) -> Result<PollLimits, ApiError> {
-        let most = node.config.limits.max_fetch_bytes;
+    fn of(groups: &Groups, caller: &Caller, request: &v1::PollRequest) -> Result<PollLimits, ApiError> {
+        let most = groups.config.limits.max_fetch_bytes;
         let in_range = |field: &str, value: u32, most: u32| match (1..=most).contains(&value) {
             true => Ok(value),
             false => Err(ApiError::invalid(field, format!("1 to {most}"))),
@@ -162,7 +165,7 @@ impl PollLimits {
 
 /// The state of one poll.
 struct Polling<'a> {
-    node: &'a Arc<Node>,
+    groups: &'a Arc<Groups>,
     caller: &'a Caller,
     group: GroupId,
     member: MemberId,
@@ -186,20 +189,20 @@ struct ReadResult {
 
 impl<'a> Polling<'a> {
     fn begin(
-        node: &'a Arc<Node>,
+        groups: &'a Arc<Groups>,
         caller: &'a Caller,
         request: &v1::PollRequest,
     ) -> Result<Polling<'a>, ApiError> {
         let group = check::group(&request.group_id, "group_id")?;
         let member = check::member(&request.member_id, "member_id")?;
         let cursor = Cursor::decode(&request.cursor, &request.group_id, &request.member_id)?;
-        let paused = paused(node, &request.paused)?;
+        let paused = paused(groups, &request.paused)?;
         let new_subscription = request.subscription.clone();
         if let Some(new_subscription) = &new_subscription {
             check::subscription(new_subscription, "subscription")?;
         }
         Ok(Polling {
-            node,
+            groups,
             caller,
             group,
             member,
@@ -235,13 +238,13 @@ impl<'a> Polling<'a> {
     /// previous answer.
     async fn commit_if_due(&mut self) -> Result<(), ApiError> {
         let Some(every) = self.cursor.auto_commit else { return Ok(()) };
-        let now = self.node.engine.clock.now();
+        let now = self.groups.engine.clock.now();
         let is_due = is_commit_due(self.cursor.committed_at, now, every);
         let gives_back = self.cursor.partitions.values().any(|state| state.is_revoking);
         if !is_due && !gives_back {
             return Ok(());
         }
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let behind = self
             .cursor
             .partitions
@@ -266,7 +269,7 @@ impl<'a> Polling<'a> {
                 commit_number: self.cursor.number.map(|number| number.number),
                 ..Default::default()
             };
-            let answer = call::commit(self.node, self.caller, &self.group, request).await?;
+            let answer = call::commit(self.groups, self.caller, &self.group, request).await?;
             for ((at, offset), result) in part.iter().zip(answer.results) {
                 match (result.error, self.cursor.partitions.get_mut(at)) {
                     (None, Some(state)) => state.committed = offset.offset,
@@ -279,7 +282,7 @@ impl<'a> Polling<'a> {
     }
 
     fn seek(&mut self, positions: &[v1::PartitionPosition]) -> Result<(), ApiError> {
-        let image = self.node.engine.metadata.image();
+        let image = self.groups.engine.metadata.image();
         for position in positions {
             if position.offset < 0 {
                 return Err(ApiError::invalid("seek.offset", "an offset must be 0 or more"));
@@ -322,7 +325,7 @@ impl<'a> Polling<'a> {
         let Some(assignment) = &answer.assignment else { return Ok(()) };
         let assignment = start_offsets::parse_assignment(assignment)?;
         self.cursor.heard_step = answer.assignment_step;
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let mut gone = Vec::new();
         for (at, state) in &mut self.cursor.partitions {
             if assignment.contains(at) {
@@ -348,7 +351,7 @@ impl<'a> Polling<'a> {
     }
 
     async fn heartbeat(&self, request: v1::HeartbeatRequest) -> Result<v1::HeartbeatResponse, ApiError> {
-        let answer = call::heartbeat(self.node, self.caller, &self.group, request).await?;
+        let answer = call::heartbeat(self.groups, self.caller, &self.group, request).await?;
         if answer.member_epoch <= MemberEpoch::JOIN.0 {
             let message = "the coordinator has reset the member's epoch; join again";
             return Err(ApiError::new(ErrorCode::FencedMemberEpoch, message));
@@ -374,7 +377,7 @@ impl<'a> Polling<'a> {
     }
 
     fn answer(mut self, mut found: ReadResult) -> (v1::PollResponse, Charge) {
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let name = |at: &TopicIdPartition| image.topic_by_id(at.topic).map(|topic| topic.name.clone());
         for (at, _) in self.cursor.partitions.iter().filter(|(_, state)| state.next == NO_OFFSET) {
             if let Some(topic) = name(at) {
@@ -382,7 +385,7 @@ impl<'a> Polling<'a> {
             }
         }
         let named = |partitions: &[TopicIdPartition]| start_offsets::group_by_topic(partitions, name);
-        self.cursor.advance_number(self.node.engine.clock.now());
+        self.cursor.advance_number(self.groups.engine.clock.now());
         let count = self.cursor.partitions.values().filter(|state| !state.is_revoking).count();
         let answer = v1::PollResponse {
             partitions: found.partitions,
@@ -400,12 +403,12 @@ impl<'a> Polling<'a> {
 
 /// The partitions that the client has paused. Partitions that the member does not have are ignored, because
 /// it may have lost them since.
-fn paused(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Partitions, ApiError> {
+fn paused(groups: &Groups, topics: &[v1::TopicPartitions]) -> Result<Partitions, ApiError> {
     let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     if count > check::MAX_OWNED {
         return Err(ApiError::invalid("paused", format!("name at most {} partitions", check::MAX_OWNED)));
     }
-    let image = node.engine.metadata.image();
+    let image = groups.engine.metadata.image();
     let mut paused = Partitions::new();
     for named in topics {
         let topic = match named.topic_id.is_empty() {

@@ -3,9 +3,10 @@
 
 use super::{call, check};
 use crate::byte_budget::Charge;
-use crate::coordinator::{Caller, answer_budget};
+use crate::caller::Caller;
+use crate::coordinator::answer_budget;
 use crate::forward::scatter;
-use crate::node::Node;
+use crate::group::Groups;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
@@ -23,7 +24,7 @@ type Found = Result<i64, ApiError>;
 /// Serves one call. If the request names exactly one partition, its error is the error of the call. Keep the
 /// charge as long as the answer.
 pub async fn reset(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     request: v1::ResetOffsetsRequest,
 ) -> Result<(v1::ResetOffsetsResponse, Charge), ApiError> {
@@ -32,13 +33,13 @@ pub async fn reset(
         ApiError::invalid("to", "name a position, an offset, or the number of records to shift by")
     })?;
     check_target(to)?;
-    let topics = check::topics(node, &caller.access, request.topics, "topics")?;
+    let topics = check::topics(groups, &caller.access, request.topics, "topics")?;
     for topic in &topics {
         caller.access.check(Operation::Read, Resource::topic(&topic.topic))?;
     }
     let is_single = matches!(topics.as_slice(), [topic] if topic.partitions.len() == 1);
-    check_empty(node, caller, &group).await?;
-    let mut before = committed(node, caller, &group, &topics).await?;
+    check_empty(groups, caller, &group).await?;
+    let mut before = committed(groups, caller, &group, &topics).await?;
     // Without named topics, only those that the caller may read are reset.
     before.retain(|(topic, _), _| caller.access.may(Operation::Read, Resource::topic(topic)));
     let wanted = if topics.is_empty() {
@@ -48,17 +49,17 @@ pub async fn reset(
         }
         before.keys().cloned().collect()
     } else {
-        partitions(node, &topics)?
+        partitions(groups, &topics)?
     };
     if wanted.len() > check::MAX_PARTITIONS {
         let message =
             format!("these topics have more than {} partitions; name fewer topics", check::MAX_PARTITIONS);
         return Err(ApiError::invalid("topics", message));
     }
-    let mut charge = answer_budget::charge_results(&node.answers, wanted.len())?;
-    let mut results = targets(node, caller, wanted, &before, to).await?;
+    let mut charge = answer_budget::charge_results(&groups.answers, wanted.len())?;
+    let mut results = targets(groups, caller, wanted, &before, to).await?;
     if !request.dry_run {
-        commit(node, caller, &group, &mut results).await?;
+        commit(groups, caller, &group, &mut results).await?;
     }
     match results.as_slice() {
         [v1::ResetResult { error: Some(error), .. }] if is_single => Err(ApiError::from_proto(error)),
@@ -82,8 +83,8 @@ fn check_target(to: &To) -> Result<(), ApiError> {
 
 /// Checks that the group has no members. The commit would be refused otherwise, and a dry run must not
 /// promise what cannot be done.
-async fn check_empty(node: &Node, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
-    match call::describe(node, caller, group).await {
+async fn check_empty(groups: &Groups, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
+    match call::describe(groups, caller, group).await {
         Ok((found, _)) if found.members.is_empty() => Ok(()),
         Ok((found, _)) => {
             let members = found.members.len();
@@ -97,7 +98,7 @@ async fn check_empty(node: &Node, caller: &Caller, group: &GroupId) -> Result<()
 }
 
 async fn committed(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     topics: &[v1::TopicPartitions],
@@ -110,14 +111,14 @@ async fn committed(
         topics: if whole { Vec::new() } else { topics.to_vec() },
         ..Default::default()
     };
-    let (answer, _charge) = call::fetch_offsets(node, caller, group, request).await?;
+    let (answer, _charge) = call::fetch_offsets(groups, caller, group, request).await?;
     let offset = |found: v1::CommittedOffset| ((found.topic, found.partition), found.offset);
     Ok(answer.offsets.into_iter().map(offset).collect())
 }
 
 /// All partitions that the request names, in the order of topic and partition.
-fn partitions(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Vec<Key>, ApiError> {
-    let image = node.engine.metadata.image();
+fn partitions(groups: &Groups, topics: &[v1::TopicPartitions]) -> Result<Vec<Key>, ApiError> {
+    let image = groups.engine.metadata.image();
     let mut wanted = BTreeMap::new();
     for topic in topics {
         let found = image.topic(&topic.topic).ok_or_else(|| unknown_topic(&topic.topic))?;
@@ -126,7 +127,7 @@ fn partitions(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Vec<Key>, A
         }
         for partition in &topic.partitions {
             if found.partition(PartitionId(*partition)).is_none() {
-                return Err(node.engine.not_led_here(&topic.topic, *partition));
+                return Err(groups.engine.not_led_here(&topic.topic, *partition));
             }
             wanted.insert((topic.topic.clone(), *partition), ());
         }
@@ -137,17 +138,18 @@ fn partitions(node: &Node, topics: &[v1::TopicPartitions]) -> Result<Vec<Key>, A
 /// The new offset of each partition, within its log. A position is not after the start of an open
 /// transaction: the group would get only the rest of that transaction.
 async fn targets(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     wanted: Vec<Key>,
     before: &BTreeMap<Key, i64>,
     to: &To,
 ) -> Result<Vec<v1::ResetResult>, ApiError> {
-    let look = |spec, at| look_up(node, caller, &wanted, spec, at, v1::IsolationLevel::ReadUncommitted);
+    let look = |spec, at| look_up(groups, caller, &wanted, spec, at, v1::IsolationLevel::ReadUncommitted);
     let (first, last) = tokio::try_join!(look(v1::OffsetSpec::Earliest, 0), look(v1::OffsetSpec::Latest, 0))?;
     // After the end was looked up. So only an open transaction makes this offset lower than the end.
     let stable =
-        look_up(node, caller, &wanted, v1::OffsetSpec::Latest, 0, v1::IsolationLevel::ReadCommitted).await?;
+        look_up(groups, caller, &wanted, v1::OffsetSpec::Latest, 0, v1::IsolationLevel::ReadCommitted)
+            .await?;
     let found = match to {
         To::Position(position) => match v1::OffsetSpec::try_from(position.spec) {
             Ok(v1::OffsetSpec::Earliest) => first.clone(),
@@ -202,7 +204,7 @@ fn clamp(
 }
 
 async fn look_up(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     wanted: &[Key],
     spec: v1::OffsetSpec,
@@ -221,12 +223,13 @@ async fn look_up(
         routing: v1::Routing::AnyBroker as i32,
         isolation_level: isolation as i32,
     };
-    let answer = match scatter::list_available_offsets(Arc::clone(node), request, caller.until()).await {
-        Ok(answer) => answer,
-        // If there is a single partition, its error is the error of the call.
-        Err(error) if wanted.len() == 1 => return Ok(vec![Err(error)]),
-        Err(error) => return Err(error),
-    };
+    let answer =
+        match scatter::list_available_offsets(Arc::clone(&groups.forwarder), request, caller.until()).await {
+            Ok(answer) => answer,
+            // If there is a single partition, its error is the error of the call.
+            Err(error) if wanted.len() == 1 => return Ok(vec![Err(error)]),
+            Err(error) => return Err(error),
+        };
     let offset = |result: v1::ListOffsetsResult| match &result.error {
         Some(error) => Err(ApiError::from_proto(error)),
         None => Ok(result.offset),
@@ -235,12 +238,12 @@ async fn look_up(
 }
 
 async fn commit(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     results: &mut [v1::ResetResult],
 ) -> Result<(), ApiError> {
-    let image = node.engine.metadata.snapshot();
+    let image = groups.engine.metadata.snapshot();
     let possible: Vec<usize> = (0..results.len()).filter(|at| results[*at].error.is_none()).collect();
     if possible.is_empty() {
         return Ok(());
@@ -261,7 +264,7 @@ async fn commit(
         offsets: possible.iter().map(offset).collect(),
         ..Default::default()
     };
-    let answer = call::commit(node, caller, group, request).await?;
+    let answer = call::commit(groups, caller, group, request).await?;
     for (at, committed) in possible.into_iter().zip(answer.results) {
         results[at].error = committed.error;
     }

@@ -3,9 +3,9 @@
 
 use super::options::Reset;
 use super::{call, check};
-use crate::coordinator::Caller;
+use crate::caller::Caller;
 use crate::forward::scatter;
-use crate::node::Node;
+use crate::group::Groups;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,20 +60,20 @@ pub struct Start {
 /// Finds the start offsets of partitions. Errors of the whole call: `UNKNOWN_MEMBER`, `FENCED_MEMBER_EPOCH`,
 /// `COORDINATOR_NOT_AVAILABLE`.
 pub async fn find(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     query: &StartQuery,
     wanted: Vec<NamedPartition>,
 ) -> Result<Vec<Start>, ApiError> {
     let mut starts = Vec::with_capacity(wanted.len());
     for part in wanted.chunks(check::MAX_PARTITIONS) {
-        let committed = committed(node, caller, query, part).await?;
+        let committed = committed(groups, caller, query, part).await?;
         let offset =
             |(at, topic): &NamedPartition| committed.get(&(topic.as_str(), at.partition.get())).copied();
         let open: Vec<NamedPartition> =
             part.iter().filter(|named| offset(named).is_none()).cloned().collect();
         let mut found = HashMap::new();
-        for (named, offset) in open.iter().zip(reset(node, caller, query, &open).await) {
+        for (named, offset) in open.iter().zip(reset(groups, caller, query, &open).await) {
             found.insert(named.0, offset);
         }
         starts.extend(part.iter().map(|named| {
@@ -89,7 +89,7 @@ pub async fn find(
     }
     if query.reset == Reset::Latest {
         for part in starts.chunks_mut(check::MAX_PARTITIONS) {
-            commit_new(node, caller, query, part).await?;
+            commit_new(groups, caller, query, part).await?;
         }
     }
     Ok(starts)
@@ -98,7 +98,7 @@ pub async fn find(
 /// Commits the start of the partitions without a committed offset. Otherwise a member that reconnects would
 /// look up the end again, and skip what was written in between.
 async fn commit_new(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     query: &StartQuery,
     starts: &mut [Start],
@@ -129,7 +129,7 @@ async fn commit_new(
         commit_number: Some(0),
         ..Default::default()
     };
-    let answer = call::commit(node, caller, &query.group, request).await?;
+    let answer = call::commit(groups, caller, &query.group, request).await?;
     for ((offset, start), result) in new.into_iter().zip(answer.results) {
         match result.error {
             None => start.committed = Some(offset),
@@ -142,7 +142,7 @@ async fn commit_new(
 }
 
 async fn committed<'a>(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     query: &StartQuery,
     wanted: &'a [NamedPartition],
@@ -154,7 +154,7 @@ async fn committed<'a>(
         topics: by_topic(wanted),
         require_stable: Some(true),
     };
-    let (answer, _charge) = call::fetch_offsets(node, caller, &query.group, request).await?;
+    let (answer, _charge) = call::fetch_offsets(groups, caller, &query.group, request).await?;
     let offset =
         |found: v1::CommittedOffset| ((found.topic, found.partition), (found.offset, found.leader_epoch));
     let offsets: HashMap<_, _> = answer.offsets.into_iter().map(offset).collect();
@@ -167,7 +167,7 @@ async fn committed<'a>(
 
 /// The start offsets by `auto.offset.reset`, in the order of `wanted`. `None` if the reset is `none`.
 pub async fn reset(
-    node: &Arc<Node>,
+    groups: &Arc<Groups>,
     caller: &Caller,
     query: &StartQuery,
     wanted: &[NamedPartition],
@@ -188,8 +188,13 @@ pub async fn reset(
         routing: v1::Routing::AnyBroker as i32,
     };
     let (leader_until, until) = (Instant::now() + query.leader_timeout, caller.until());
-    match scatter::list_offsets_with_leader_limit(Arc::clone(node), request, leader_until.min(until), until)
-        .await
+    match scatter::list_offsets_with_leader_limit(
+        Arc::clone(&groups.forwarder),
+        request,
+        leader_until.min(until),
+        until,
+    )
+    .await
     {
         Ok(answer) => {
             let offset = |result: v1::ListOffsetsResult| match &result.error {

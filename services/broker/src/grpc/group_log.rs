@@ -5,7 +5,7 @@ use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use crate::byte_budget::ByteBudget;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
+use crate::produce::Writes;
 use crate::produce::group_log;
 use std::sync::Arc;
 use thalweg_proto::internal::v1 as internal;
@@ -16,20 +16,20 @@ use tonic::{Request, Response, Status, Streaming};
 const PATH: &str = "/thalweg.internal.v1.GroupLogService/Append";
 
 /// The handler of the generated server.
-pub struct GroupLog(Arc<Node>);
+pub struct GroupLog(Arc<Writes>);
 
 /// The service for the internal port. Incomplete requests count against `budget`.
 pub fn service(
-    node: &Arc<Node>,
+    writes: &Arc<Writes>,
     budget: &Arc<ByteBudget>,
 ) -> MethodOverride<GroupLogServiceServer<GroupLog>> {
-    let max_message_bytes = node.config.limits.max_request_bytes;
+    let max_message_bytes = writes.config.limits.max_request_bytes;
     let inner =
-        GroupLogServiceServer::new(GroupLog(Arc::clone(node))).max_decoding_message_size(max_message_bytes);
-    let (node, budget) = (Arc::clone(node), Arc::clone(budget));
+        GroupLogServiceServer::new(GroupLog(Arc::clone(writes))).max_decoding_message_size(max_message_bytes);
+    let (writes, budget) = (Arc::clone(writes), Arc::clone(budget));
     MethodOverride::new(inner, PATH, move |request| {
         let inbound = Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes));
-        method_override::respond(group_log::serve(Arc::clone(&node), inbound))
+        method_override::respond(group_log::serve(Arc::clone(&writes), inbound))
     })
 }
 

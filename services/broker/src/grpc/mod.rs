@@ -1,69 +1,87 @@
-//! The gRPC handlers. They decode a request, call the module that does the work, and encode the answer or the
-//! error.
+//! The gRPC front end: it decodes a request, calls an operation, and encodes the answer or the error. The
+//! internal port also has the services for followers and coordinators.
 
-mod access;
-mod admin;
-mod cluster;
-mod consumer;
+mod authenticated;
 mod fetch_stream;
-mod group;
 mod group_log;
-mod guarded;
 mod half_received;
-pub(crate) mod ignored;
-mod login;
 mod messages;
 mod method_override;
+mod paced_body;
 mod ports;
 mod produce_stream;
-mod producer;
 mod receive_budget;
 mod replication;
+mod services;
 mod subscribe;
 mod too_large;
-mod transaction;
 mod transaction_marker;
 pub mod zero_copy_body;
 
 pub use ports::{internal, public};
 
 use crate::access::Access;
-use crate::byte_budget::Charge;
-use crate::coordinator::Caller;
+use crate::caller::Caller;
+use crate::operations::Operations;
+use http::{Extensions, HeaderMap};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::{ErrorCode, LeaseEpoch};
+use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER};
 use thalweg_runtime::RequestDeadline;
 use tokio::time::Instant;
-use tonic::{Request, Response};
+use tonic::Request;
+use tonic::transport::server::TcpConnectInfo;
 
 /// The port that a call came in on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Listener {
-    /// From a client. The call is forwarded to the partitions' leaders if the client allows it.
+enum Listener {
+    /// The port for clients.
     Public,
-    /// From another broker. The call is served here or refused, and never forwarded again. So no call can
-    /// travel in circles.
+    /// The port for other servers.
     Internal,
 }
 
-/// The client that makes a call to a coordinator.
-fn caller<T>(request: &Request<T>) -> Caller {
-    let host = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
-    Caller::new(host.into(), deadline(request)).with_access(&Access::of(request.extensions()))
+/// Serves the public API on one port.
+#[derive(Clone)]
+struct Handler {
+    operations: Arc<Operations>,
+    listener: Listener,
 }
 
-/// Adds the memory charge of an answer to the response. The server keeps it until the body is sent.
-fn counted<T>((answer, charge): (T, Charge)) -> Response<T> {
-    let mut response = Response::new(answer);
-    response.extensions_mut().insert(Arc::new(charge));
-    response
+impl Handler {
+    /// The caller of a request with these headers and extensions.
+    fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, ApiError> {
+        let (address, deadline) = (address(extensions), deadline(extensions));
+        if self.listener == Listener::Internal {
+            // A value that is not a number counts as no lease.
+            let lease = headers.get(LEASE_EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+            return Ok(Caller::server(lease.map(LeaseEpoch), address, deadline));
+        }
+        let access = match extensions.get::<Access>() {
+            Some(access) => access.clone(),
+            None if !self.operations.access_control().is_on() => Access::Unlimited,
+            None => return Err(ApiError::new(ErrorCode::Internal, "the caller was not authenticated")),
+        };
+        Ok(Caller::client(access, address, deadline))
+    }
+
+    fn caller_of<T>(&self, request: &Request<T>) -> Result<Caller, ApiError> {
+        self.caller(request.metadata().as_ref(), request.extensions())
+    }
+}
+
+/// The address from which a call comes.
+fn address(extensions: &Extensions) -> Option<IpAddr> {
+    extensions.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr).map(|address| address.ip())
 }
 
 /// How long before the caller's deadline an answer is sent, so that it arrives in time.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(20);
 
 /// The time by which the answer must be sent, if the call has a deadline.
-fn deadline<T>(request: &Request<T>) -> Option<Instant> {
-    let deadline = request.extensions().get::<RequestDeadline>()?.0;
+fn deadline(extensions: &Extensions) -> Option<Instant> {
+    let deadline = extensions.get::<RequestDeadline>()?.0;
     Some(deadline.checked_sub(DEADLINE_MARGIN).unwrap_or(deadline))
 }

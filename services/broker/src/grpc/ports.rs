@@ -1,15 +1,16 @@
 //! Builds the servers of the public and the internal port from the services.
 
-use super::guarded::Guarded;
+use super::authenticated::Authenticated;
 use super::receive_budget::ReceiveBudget;
 use super::too_large::TooLarge;
 use super::{
-    Listener, access, admin, cluster, consumer, fetch_stream, group, group_log, login, produce_stream,
-    producer, replication, subscribe, transaction, transaction_marker,
+    Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, transaction_marker,
 };
-use crate::access::{AccessControl, Authenticated};
+use crate::access::AccessControl;
+use crate::broker::Parts;
 use crate::byte_budget::ByteBudget;
-use crate::node::Node;
+use crate::config::BrokerConfig;
+use crate::operations::Operations;
 use std::sync::Arc;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
@@ -27,27 +28,28 @@ const FORWARDED_CALLS: u32 = 1 << 16;
 /// How many of these calls may be reset before they are served. When a client disconnects, all of its
 /// forwarded calls are reset together.
 const FORWARDED_RESETS: usize = 4_096;
+/// The largest request of a login, in bytes. The broker reads it before it knows the caller.
+const MAX_LOGIN_REQUEST: usize = 4 * 1_024;
 
-/// The services of the public port, with health and reflection.
-pub fn public(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
-    let max_message_bytes = node.config.limits.max_control_request_bytes();
-    let budget = Arc::clone(&node.half_received);
-    let control = Some(&node.access);
-    let mut config = node.config.server.clone();
-    config.handshake_needs_credential = node.access.refuses();
+/// The services of the public port, with health and reflection. Incomplete requests count against `budget`.
+pub fn public(
+    operations: &Arc<Operations>,
+    broker: &BrokerConfig,
+    budget: &Arc<ByteBudget>,
+) -> Result<GrpcServer, BuildError> {
+    let handler = Handler { operations: Arc::clone(operations), listener: Listener::Public };
+    let max_message_bytes = broker.limits.max_control_request_bytes();
+    let mut config = broker.server.clone();
+    config.handshake_needs_credential = operations.access_control().refuses();
     let builder =
         GrpcServer::builder("broker").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
-    let clusters = Guarded::new(Arc::new(cluster::Cluster(Arc::clone(node))), control);
-    let clusters = ClusterServiceServer::new(clusters).max_decoding_message_size(max_message_bytes);
-    let accesses = Guarded::new(Arc::new(access::AccessHandler(Arc::clone(node))), control);
-    let accesses = AccessServiceServer::new(accesses).max_decoding_message_size(max_message_bytes);
-    let limits = Limits { control, budget: &budget, max_message_bytes };
+    let clusters = ClusterServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let accesses = AccessServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
     // A caller that logs in has no credential yet.
-    let logins = Limits { control: None, budget: &budget, max_message_bytes: login::MAX_LOGIN_REQUEST };
-    let login = LoginServiceServer::new(login::LoginHandler(Arc::clone(node)))
-        .max_decoding_message_size(login::MAX_LOGIN_REQUEST);
-    let builder = records(groups(builder, node, limits), node, Listener::Public, limits);
-    administration(builder, node, Listener::Public, limits)
+    let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
+    let login = LoginServiceServer::new(handler.clone()).max_decoding_message_size(MAX_LOGIN_REQUEST);
+    on_both_ports(groups(builder, &handler, limits), &handler, broker, limits)
         .service(limits.around(clusters))
         .service(limits.around(accesses))
         .service(logins.around(login))
@@ -77,91 +79,60 @@ impl Limits<'_> {
 
 /// The services of the internal port, with health: replication, the coordinators' writes, and calls that
 /// other brokers forward.
-pub fn internal(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
-    let budget = Arc::clone(&node.half_received_internal);
-    let mut config = node.config.server.clone();
+pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
+    let budget = Arc::clone(&parts.half_received_internal);
+    let mut config = parts.config.server.clone();
     // These limits are for clients, which nobody knows yet when they connect.
     config.max_connections_per_address = 0;
     config.max_handshakes_per_address = 0;
     config.max_header_list_size = config.max_header_list_size.max(DEFAULT_MAX_HEADER_LIST_SIZE);
     config.max_concurrent_streams = config.max_concurrent_streams.max(FORWARDED_CALLS);
     config.max_pending_accept_reset_streams = config.max_pending_accept_reset_streams.max(FORWARDED_RESETS);
-    let max_message_bytes = node.config.limits.max_control_request_bytes();
+    let max_message_bytes = parts.config.limits.max_control_request_bytes();
     let limits = Limits { control: None, budget: &budget, max_message_bytes };
     let builder =
         GrpcServer::builder("broker-internal").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
-    let builder = records(between_servers(builder, node, limits), node, Listener::Internal, limits);
-    administration(builder, node, Listener::Internal, limits).build()
+    let handler = Handler { operations: Arc::clone(&parts.operations), listener: Listener::Internal };
+    let markers = TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(
+        &parts.transactions,
+    )));
+    let builder = builder
+        .service(replication::service(&parts.local))
+        .service(group_log::service(&parts.writes, &budget))
+        .service(limits.around(markers.max_decoding_message_size(max_message_bytes)));
+    on_both_ports(builder, &handler, &parts.config, limits).build()
 }
 
-/// Adds the services for producing, reading and transactions. Both ports have them.
-fn records(
+/// Adds the services for producing, reading, transactions and administration.
+fn on_both_ports(
     builder: GrpcServerBuilder,
-    node: &Arc<Node>,
-    listener: Listener,
+    handler: &Handler,
+    broker: &BrokerConfig,
     limits: Limits<'_>,
 ) -> GrpcServerBuilder {
-    let Limits { control, budget, max_message_bytes } = limits;
-    let producer = Arc::new(producer::Producer { node: Arc::clone(node), listener });
-    let with_records = Limits { max_message_bytes: node.config.limits.max_request_bytes, ..limits };
-    let producers = ProducerServiceServer::new(Guarded::new(Arc::clone(&producer), control))
-        .max_decoding_message_size(with_records.max_message_bytes);
-    let consumer = Arc::new(consumer::Consumer { node: Arc::clone(node), listener });
-    let consumers = ConsumerServiceServer::new(Guarded::new(Arc::clone(&consumer), control))
-        .max_decoding_message_size(max_message_bytes);
-    let transaction = Arc::new(transaction::Transaction { node: Arc::clone(node), listener });
-    let transactions = TransactionServiceServer::new(Guarded::new(transaction, control))
-        .max_decoding_message_size(max_message_bytes);
-    let writes =
-        produce_stream::wrap(ReceiveBudget::new(producers, Arc::clone(budget)), producer, Arc::clone(budget));
-    let reads = fetch_stream::wrap(
-        ReceiveBudget::new(consumers, Arc::clone(budget)),
-        consumer,
-        Arc::clone(budget),
-        max_message_bytes,
-    );
+    let Limits { budget, max_message_bytes, .. } = limits;
+    let max_request_bytes = broker.limits.max_request_bytes;
+    let producers = ProducerServiceServer::new(handler.clone()).max_decoding_message_size(max_request_bytes);
+    let consumers = ConsumerServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let transactions =
+        TransactionServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let admins = AdminServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let producers = ReceiveBudget::new(producers, Arc::clone(budget));
+    let writes = produce_stream::wrap(producers, handler.clone(), Arc::clone(budget), max_request_bytes);
+    let consumers = ReceiveBudget::new(consumers, Arc::clone(budget));
+    let reads = fetch_stream::wrap(consumers, handler.clone(), Arc::clone(budget), max_message_bytes);
     builder
-        .service(with_records.around_streams(writes))
+        .service(Limits { max_message_bytes: max_request_bytes, ..limits }.around_streams(writes))
         .service(limits.around_streams(reads))
         .service(limits.around(transactions))
+        .service(limits.around(admins))
 }
 
 /// Adds the service for consumer groups.
-fn groups(builder: GrpcServerBuilder, node: &Arc<Node>, limits: Limits<'_>) -> GrpcServerBuilder {
-    let Limits { control, budget, max_message_bytes } = limits;
-    let group = Arc::new(group::Group(Arc::clone(node)));
-    let groups = GroupServiceServer::new(Guarded::new(Arc::clone(&group), control))
-        .max_decoding_message_size(max_message_bytes);
-    let members = subscribe::wrap(
-        ReceiveBudget::new(groups, Arc::clone(budget)),
-        group,
-        Arc::clone(budget),
-        max_message_bytes,
-    );
-    builder.service(limits.around_streams(members))
-}
-
-/// Adds the services for followers and coordinators.
-fn between_servers(builder: GrpcServerBuilder, node: &Arc<Node>, limits: Limits<'_>) -> GrpcServerBuilder {
+fn groups(builder: GrpcServerBuilder, handler: &Handler, limits: Limits<'_>) -> GrpcServerBuilder {
     let Limits { budget, max_message_bytes, .. } = limits;
-    let markers =
-        TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(node)));
-    builder
-        .service(replication::service(node))
-        .service(group_log::service(node, budget))
-        .service(limits.around(markers.max_decoding_message_size(max_message_bytes)))
-}
-
-/// Adds the service for administration. Both ports have it.
-fn administration(
-    builder: GrpcServerBuilder,
-    node: &Arc<Node>,
-    listener: Listener,
-    limits: Limits<'_>,
-) -> GrpcServerBuilder {
-    let Limits { control, max_message_bytes, .. } = limits;
-    let admin = Arc::new(admin::Admin { node: Arc::clone(node), listener });
-    let admins =
-        AdminServiceServer::new(Guarded::new(admin, control)).max_decoding_message_size(max_message_bytes);
-    builder.service(limits.around(admins))
+    let groups = GroupServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let groups = ReceiveBudget::new(groups, Arc::clone(budget));
+    let members = subscribe::wrap(groups, handler.clone(), Arc::clone(budget), max_message_bytes);
+    builder.service(limits.around_streams(members))
 }

@@ -1,7 +1,7 @@
 //! `ReplicationService`: the calls that followers and other brokers make to this broker.
 
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage};
-use crate::node::Node;
+use crate::local::Local;
 use crate::problems;
 use futures_util::future::{Either, Ready, ready};
 use futures_util::{Stream, StreamExt};
@@ -31,8 +31,8 @@ type Messages = Pin<Box<dyn Stream<Item = Result<internal::ReplicateResponse, St
 type Generated = ReplicationServiceServer<ReplicationHandler>;
 
 /// The service for the internal port.
-pub fn service(node: &Arc<Node>) -> Replication {
-    let handler = Arc::new(ReplicationHandler(Arc::clone(node)));
+pub fn service(local: &Arc<Local>) -> Replication {
+    let handler = Arc::new(ReplicationHandler(Arc::clone(local)));
     let inner = Generated::from_arc(Arc::clone(&handler)).max_decoding_message_size(MAX_REQUEST_BYTES);
     Replication { inner, handler }
 }
@@ -45,7 +45,7 @@ pub struct Replication {
 }
 
 /// The handler of the generated server.
-pub struct ReplicationHandler(Arc<Node>);
+pub struct ReplicationHandler(Arc<Local>);
 
 impl ReplicationHandler {
     fn serve(

@@ -1,10 +1,9 @@
 //! Serves Subscribe and sends its batches [without a copy](super::zero_copy_body).
 
-use super::group::{Group, host};
+use super::Handler;
 use super::messages::Messages;
 use super::method_override::MethodOverride;
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage, take_batches};
-use crate::access::Access;
 use crate::byte_budget::ByteBudget;
 use std::sync::Arc;
 use thalweg_proto::v1;
@@ -14,17 +13,20 @@ use thalweg_proto::v1::subscribe_response::Event;
 pub const PATH: &str = "/thalweg.v1.GroupService/Subscribe";
 
 /// Serves Subscribe. `max_message_bytes` limits the requests. Incomplete requests count against `budget`.
-pub fn wrap<S>(
+pub(super) fn wrap<S>(
     inner: S,
-    group: Arc<Group>,
+    handler: Handler,
     budget: Arc<ByteBudget>,
     max_message_bytes: usize,
 ) -> MethodOverride<S> {
     MethodOverride::new(inner, PATH, move |request| {
-        let (host, access) = (host(request.extensions()), Access::of(request.extensions()));
+        let caller = match handler.caller(request.headers(), request.extensions()) {
+            Ok(caller) => caller,
+            Err(error) => return error.to_status().into_http(),
+        };
         let inbound =
             Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes).reporting_cancel());
-        zero_copy_body::respond(group.stream(host, access, inbound))
+        zero_copy_body::respond(handler.operations.subscribe(caller, inbound))
     })
 }
 

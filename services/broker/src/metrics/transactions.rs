@@ -1,6 +1,6 @@
 //! The metrics of transactions in the partitions that this broker leads.
 
-use crate::node::Node;
+use crate::transaction::Transactions;
 use crate::transaction::marker_counts::MarkerCounts;
 use std::sync::atomic::Ordering;
 use thalweg_core::Timestamp;
@@ -58,8 +58,8 @@ impl OpenTransactions {
 }
 
 /// Reports how many markers were written.
-pub(super) fn report_markers(node: &Node, samples: &mut Samples<'_>) {
-    let MarkerCounts { commit, abort } = &node.marker_counts;
+pub(super) fn report_markers(transactions: &Transactions, samples: &mut Samples<'_>) {
+    let MarkerCounts { commit, abort } = &transactions.marker_counts;
     samples.count(&MARKERS, &["commit"], commit.load(Ordering::Relaxed));
     samples.count(&MARKERS, &["abort"], abort.load(Ordering::Relaxed));
 }

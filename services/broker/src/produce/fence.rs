@@ -9,13 +9,14 @@
 //! writes with another producer id, and the log does not fence the former one.
 
 use crate::access::Access;
+use crate::caller::{Caller, Source};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use thalweg_client::controllers::MetadataStore;
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, LeaseEpoch, PartitionId, TopicId, TopicPartition};
-use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER, v1};
+use thalweg_proto::{ApiError, v1};
 
 /// The newest lease epoch that a write came with, for each partition. The metadata can be older. There is one
 /// entry for each partition of an internal topic.
@@ -44,11 +45,12 @@ pub enum Writer {
 }
 
 impl Writer {
-    /// Reads the lease epoch from the headers of a call on the internal port. A value that is not a number
-    /// counts as no lease.
-    pub fn of(headers: &http::HeaderMap) -> Writer {
-        let epoch = headers.get(LEASE_EPOCH_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
-        epoch.map_or(Writer::Client(Access::Unlimited), |epoch| Writer::Coordinator(LeaseEpoch(epoch)))
+    /// The writer that a caller is.
+    pub fn of(caller: &Caller) -> Writer {
+        match caller.source {
+            Source::Server { lease: Some(epoch) } => Writer::Coordinator(epoch),
+            _ => Writer::Client(caller.access.clone()),
+        }
     }
 
     /// Checks that this writer may make this write.

@@ -12,7 +12,7 @@ use super::fence::Writer;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
 use crate::acks::timed_out;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
+use crate::produce::Writes;
 use crate::stopping::Stopping;
 use futures_util::{StreamExt, stream};
 use std::collections::VecDeque;
@@ -37,10 +37,10 @@ const MAX_WAITING: usize = 64 * 1024;
 
 /// Serves one Append stream.
 pub fn serve(
-    node: Arc<Node>,
+    writes: Arc<Writes>,
     inbound: MessageStream<internal::AppendRequest>,
 ) -> MessageStream<internal::AppendResponse> {
-    stream::unfold(Appends::new(node, inbound), |mut appends| async move {
+    stream::unfold(Appends::new(writes, inbound), |mut appends| async move {
         let message = appends.next().await?;
         Some((message, appends))
     })
@@ -70,7 +70,7 @@ struct Waiting {
 }
 
 struct Appends {
-    node: Arc<Node>,
+    writes: Arc<Writes>,
     inbound: MessageStream<internal::AppendRequest>,
     stage: Stage,
     // By partition number. Only partitions that this stream has written to.
@@ -88,7 +88,7 @@ struct Appends {
 }
 
 impl Appends {
-    fn new(node: Arc<Node>, inbound: MessageStream<internal::AppendRequest>) -> Self {
+    fn new(writes: Arc<Writes>, inbound: MessageStream<internal::AppendRequest>) -> Self {
         Appends {
             inbound,
             stage: Stage::Open,
@@ -100,9 +100,9 @@ impl Appends {
             marked: Vec::new(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             timer_at: None,
-            stopping: node.stopping(),
+            stopping: Stopping::of(&writes.engine),
             is_stopping: false,
-            node,
+            writes,
         }
     }
 
@@ -134,7 +134,7 @@ impl Appends {
             () = self.stopping.wait(), if open => {
                 self.is_stopping = true;
                 self.stage = Stage::Draining(Err(errors::shutting_down().to_status()));
-                let stop_deadline = Instant::now() + self.node.config.intervals.answer_grace;
+                let stop_deadline = Instant::now() + self.writes.config.intervals.answer_grace;
                 for waiting in self.queues.values_mut().flat_map(|queue| &mut queue.waiting) {
                     waiting.until = waiting.until.min(stop_deadline);
                 }
@@ -183,7 +183,7 @@ impl Appends {
             ..Default::default()
         };
         let mut appender = Appender::new(Writer::Coordinator(LeaseEpoch(lease_epoch)));
-        let outcome = appender.append(&self.node, produce, false, None, self.node.engine.clock.now());
+        let outcome = appender.append(&self.writes, produce, false, None, self.writes.engine.clock.now());
         let until = outcome.as_ref().map_or(Instant::now(), |appended| Instant::now() + appended.timeout);
         let queue = match self.queues.entry(key) {
             // Do not create a queue for a partition that was never written to: it may not exist.

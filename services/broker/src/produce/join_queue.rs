@@ -11,8 +11,8 @@
 //! Requests for other partitions do not wait.
 
 use super::weight;
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::produce::Writes;
 use crate::transaction::join::{EarlyMarkers, Transaction, explain, join};
 use crate::transaction::join_span::JoinSpan;
 use futures_util::StreamExt;
@@ -131,15 +131,17 @@ impl JoinQueue {
     }
 
     /// Sends a call for all partitions that wait for one.
-    pub fn send(&mut self, node: &Arc<Node>) {
+    pub fn send(&mut self, writes: &Arc<Writes>) {
         for (transaction, (keys, until)) in self.take_next_calls() {
-            let node = Arc::clone(node);
+            let writes = Arc::clone(writes);
             let first = |key: &Key| self.by_partition.get(key).and_then(VecDeque::front);
-            let span = |key: &Key| JoinSpan::begin(&node, first(key)?.caller.as_ref(), &key.0, key.1);
+            let span =
+                |key: &Key| JoinSpan::begin(&writes.transactions, first(key)?.caller.as_ref(), &key.0, key.1);
             let spans: Vec<JoinSpan> = keys.iter().filter_map(span).collect();
             self.calls.push(Box::pin(async move {
                 let partitions = keys.iter().map(|(topic, partition)| (topic.as_str(), *partition));
-                let outcome = join(&node, &Caller::of_broker(until), &transaction, partitions).await;
+                let outcome =
+                    join(&writes.transactions, &Caller::of_broker(until), &transaction, partitions).await;
                 spans.into_iter().for_each(|span| span.end(&outcome));
                 Answered::Joined(transaction, keys, outcome)
             }));
@@ -149,17 +151,17 @@ impl JoinQueue {
     /// Asks the coordinator why a partition refused a request.
     pub fn explain(
         &mut self,
-        node: &Arc<Node>,
+        writes: &Arc<Writes>,
         number: u64,
         of: (Transaction, Key, Instant),
         error: ApiError,
     ) {
-        let (node, (transaction, (topic, partition), until)) = (Arc::clone(node), of);
+        let (writes, (transaction, (topic, partition), until)) = (Arc::clone(writes), of);
         self.calls.push(Box::pin(async move {
             let caller = Caller::of_broker(until);
             Answered::Explained(
                 number,
-                explain(&node, &caller, &transaction, (&topic, partition), error).await,
+                explain(&writes.transactions, &caller, &transaction, (&topic, partition), error).await,
             )
         }));
     }

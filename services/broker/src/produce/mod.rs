@@ -4,6 +4,7 @@ mod ack_flush;
 pub mod fence;
 pub mod group_log;
 mod join_queue;
+mod parts;
 pub mod records;
 pub mod request;
 pub mod stream;
@@ -11,8 +12,9 @@ pub mod stream_commit;
 mod transactional;
 pub mod unary;
 
+pub use parts::Writes;
+
 use crate::metadata::topic_settings;
-use crate::node::Node;
 use crate::transaction::join::Transaction;
 use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
 use fence::Writer;
@@ -75,16 +77,16 @@ impl Appender {
     /// The transaction that the coordinator must add the partition to before the request is appended. `None`
     /// for a request without a transaction, for all further requests to the partition, and for a request that
     /// [`append`](Appender::append) refuses.
-    pub fn must_join(&mut self, node: &Node, request: &v1::ProduceRequest) -> Option<Transaction> {
+    pub fn must_join(&mut self, writes: &Writes, request: &v1::ProduceRequest) -> Option<Transaction> {
         if request.transactional_id.is_empty() || ProduceOptions::of(request).is_err() {
             return None;
         }
         let transaction = transactional::transaction_of(request)?;
-        self.writer.check(&node.engine.metadata, &node.leases, request).ok()?;
+        self.writer.check(&writes.engine.metadata, &writes.leases, request).ok()?;
         let topic = RequestedTopic { name: &request.topic, id: &request.topic_id };
-        let partition = self.partition(node, topic, request.partition?).ok()?;
+        let partition = self.partition(writes, topic, request.partition?).ok()?;
         let Transaction { producer_id, producer_epoch, .. } = transaction;
-        (must_join(&partition, producer_id, producer_epoch) || is_unconfirmed(node, &transaction))
+        (must_join(&partition, producer_id, producer_epoch) || is_unconfirmed(writes, &transaction))
             .then_some(transaction)
     }
 
@@ -93,20 +95,21 @@ impl Appender {
     /// transaction of the request. `caller` is the trace context of the request, if the request is traced.
     pub fn append(
         &mut self,
-        node: &Node,
+        writes: &Writes,
         request: v1::ProduceRequest,
         joined: bool,
         caller: Option<SpanContext>,
         now: Timestamp,
     ) -> Result<AppendedRequest, ApiError> {
         (self.joined, self.caller) = (joined, caller);
-        self.writer.check(&node.engine.metadata, &node.leases, &request)?;
+        self.writer.check(&writes.engine.metadata, &writes.leases, &request)?;
         let terms = ProduceOptions::of(&request)?;
-        let is_checked = !joined && node.access.is_on();
-        if is_checked && transactional::transaction_of(&request).is_some_and(|of| is_unconfirmed(node, &of)) {
+        let is_checked = !joined && writes.access.is_on();
+        if is_checked && transactional::transaction_of(&request).is_some_and(|of| is_unconfirmed(writes, &of))
+        {
             // The leadership has arrived since `must_join`, or is elsewhere.
             self.partition(
-                node,
+                writes,
                 RequestedTopic { name: &request.topic, id: &request.topic_id },
                 request.partition.unwrap_or(-1),
             )?;
@@ -120,13 +123,13 @@ impl Appender {
                 let Some(partition) = request.partition else {
                     return Err(ApiError::invalid("partition", "an encoded batch needs its partition named"));
                 };
-                let partition = self.partition(node, topic, partition)?;
-                let write = self.write(node, &partition, bytes, &terms, now, "record_batch")?;
+                let partition = self.partition(writes, topic, partition)?;
+                let write = self.write(writes, &partition, bytes, &terms, now, "record_batch")?;
                 Ok(terms.appended(vec![Part::Written(write)], Vec::new()))
             }
             Some(v1::produce_request::Payload::Records(set)) => {
                 records::check(&set.records)?;
-                self.records(node, topic, request.partition, &set.records, &terms, now)
+                self.records(writes, topic, request.partition, &set.records, &terms, now)
             }
             None => Err(ApiError::invalid("payload", "send records or record_batch")),
         }
@@ -134,7 +137,7 @@ impl Appender {
 
     fn records(
         &mut self,
-        node: &Node,
+        writes: &Writes,
         topic: RequestedTopic<'_>,
         partition: Option<i32>,
         records: &[v1::Record],
@@ -143,16 +146,16 @@ impl Appender {
     ) -> Result<AppendedRequest, ApiError> {
         let target = match partition {
             Some(partition) => Target::Partition(PartitionId(partition)),
-            None => target(node, topic.name)?,
+            None => target(writes, topic.name)?,
         };
         // Every partition has the topic's codec in its settings. A partition that this broker does not lead
         // is refused further down.
         let codec = match target {
             Target::Partition(PartitionId(partition)) => {
-                self.partition(node, topic, partition)?.role().settings.compression
+                self.partition(writes, topic, partition)?.role().settings.compression
             }
             Target::ByKey { .. } => {
-                topic_settings(&node.engine.metadata, topic.name).and_then(|settings| settings.compression)
+                topic_settings(&writes.engine.metadata, topic.name).and_then(|settings| settings.compression)
             }
         };
         let Encoded { groups, places } = records::encode(records, target, terms, codec, now);
@@ -160,8 +163,8 @@ impl Appender {
         let mut parts = Vec::with_capacity(groups.len());
         for group in groups {
             let written = self
-                .partition(node, topic, group.partition.get())
-                .and_then(|partition| self.write(node, &partition, group.batch, terms, now, "records"));
+                .partition(writes, topic, group.partition.get())
+                .and_then(|partition| self.write(writes, &partition, group.batch, terms, now, "records"));
             match written {
                 Ok(write) => parts.push(Part::Written(write)),
                 Err(error) if is_single => return Err(error),
@@ -173,7 +176,7 @@ impl Appender {
 
     fn write(
         &self,
-        node: &Node,
+        writes: &Writes,
         partition: &Arc<Partition>,
         bytes: bytes::Bytes,
         terms: &ProduceOptions,
@@ -183,17 +186,17 @@ impl Appender {
         let Some(role) = partition.leading() else {
             // The leadership moved after the lookup. This error names the new leader.
             let tp = partition.topic_partition();
-            return Err(node.engine.not_led_here(tp.topic.as_str(), tp.partition.get()));
+            return Err(writes.engine.not_led_here(tp.topic.as_str(), tp.partition.get()));
         };
-        let max_inflated_bytes = node.config.limits.max_inflated_bytes;
+        let max_inflated_bytes = writes.config.limits.max_inflated_bytes;
         let tracing = partition.traces().tracing();
         let caller = self.caller.as_ref();
         let span = caller.and_then(|caller| AppendSpan::begin(tracing, caller, partition, &role));
         let span = span.as_ref();
         let (acks, joined) = (terms.acks, self.joined);
         let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, span };
-        let now = Moment { wall: now, steady: node.engine.clock.steady() };
-        node.engine.bulk_reads.wrote();
+        let now = Moment { wall: now, steady: writes.engine.clock.steady() };
+        writes.engine.bulk_reads.wrote();
         append_batch(partition, &role, incoming, now).map_err(|error| {
             if let Some(span) = span {
                 span.refused(&error);
@@ -204,7 +207,7 @@ impl Appender {
                 // leader changed after the append and before the acks.
                 ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch => {
                     let tp = partition.topic_partition();
-                    node.engine.not_led_here(tp.topic.as_str(), tp.partition.get())
+                    writes.engine.not_led_here(tp.topic.as_str(), tp.partition.get())
                 }
                 _ => error,
             }
@@ -213,7 +216,7 @@ impl Appender {
 
     fn partition(
         &mut self,
-        node: &Node,
+        writes: &Writes,
         topic: RequestedTopic<'_>,
         partition: i32,
     ) -> Result<Arc<Partition>, ApiError> {
@@ -225,7 +228,7 @@ impl Appender {
         {
             return Ok(Arc::clone(known));
         }
-        let found = node.engine.led_here_of(topic.name, topic.id, partition)?;
+        let found = writes.engine.led_here_of(topic.name, topic.id, partition)?;
         match &mut self.last {
             // Reuses the string with the topic's name.
             Some((name, index, known)) if name == topic.name => {
@@ -239,13 +242,13 @@ impl Appender {
 }
 
 /// Whether the coordinator must confirm that the producer id is that of the transactional id.
-fn is_unconfirmed(node: &Node, transaction: &Transaction) -> bool {
-    node.access.is_on() && !node.transactional_producers.is_confirmed(transaction)
+fn is_unconfirmed(writes: &Writes, transaction: &Transaction) -> bool {
+    writes.access.is_on() && !writes.transactions.producers.is_confirmed(transaction)
 }
 
-fn target(node: &Node, topic: &str) -> Result<Target, ApiError> {
+fn target(writes: &Writes, topic: &str) -> Result<Target, ApiError> {
     let count =
-        node.engine.metadata.partition_count(topic).ok_or_else(|| node.engine.not_led_here(topic, 0))?;
+        writes.engine.metadata.partition_count(topic).ok_or_else(|| writes.engine.not_led_here(topic, 0))?;
     Ok(Target::ByKey { count, keyless: PartitionId(rand::rng().random_range(0..count) as i32) })
 }
 

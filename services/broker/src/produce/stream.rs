@@ -19,7 +19,7 @@ use crate::access::Access;
 use crate::acks::timed_out;
 use crate::byte_budget::Charge;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
+use crate::produce::Writes;
 use crate::stopping::Stopping;
 use crate::trace;
 use crate::transaction::join::{Transaction, is_ended};
@@ -38,11 +38,11 @@ use tonic::{Code, Status};
 
 /// Serves one stream with requests of that writer.
 pub fn serve(
-    node: Arc<Node>,
+    writes: Arc<Writes>,
     inbound: MessageStream<v1::ProduceStreamRequest>,
     writer: Writer,
 ) -> MessageStream<v1::ProduceStreamResponse> {
-    stream::unfold(ProduceStream::new(node, inbound, writer), |mut stream| async move {
+    stream::unfold(ProduceStream::new(writes, inbound, writer), |mut stream| async move {
         let message = stream.next().await?;
         Some((message, stream))
     })
@@ -71,7 +71,7 @@ struct Pending {
 }
 
 struct ProduceStream {
-    node: Arc<Node>,
+    writes: Arc<Writes>,
     inbound: MessageStream<v1::ProduceStreamRequest>,
     stage: Stage,
     appender: Appender,
@@ -95,7 +95,7 @@ struct ProduceStream {
 }
 
 impl ProduceStream {
-    fn new(node: Arc<Node>, inbound: MessageStream<v1::ProduceStreamRequest>, writer: Writer) -> Self {
+    fn new(writes: Arc<Writes>, inbound: MessageStream<v1::ProduceStreamRequest>, writer: Writer) -> Self {
         let waiter = Waiter::new();
         let access = match &writer {
             Writer::Client(access) => access.clone(),
@@ -117,16 +117,16 @@ impl ProduceStream {
             marked: Vec::new(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             timer_at: None,
-            stopping: node.stopping(),
+            stopping: Stopping::of(&writes.engine),
             stop_deadline: None,
-            node,
+            writes,
         }
     }
 
     async fn next(&mut self) -> Option<Result<v1::ProduceStreamResponse, Status>> {
         if matches!(self.stage, Stage::New) {
             self.stage = Stage::Open;
-            return Some(Ok(opened(&self.node)));
+            return Some(Ok(opened(&self.writes)));
         }
         if self.unflushed_bytes >= FLUSH_ACKS_AFTER_BYTES {
             self.unflushed_bytes = 0;
@@ -160,18 +160,18 @@ impl ProduceStream {
     async fn step(&mut self) -> Option<v1::ProduceStreamResponse> {
         let waiting = !self.pending.is_empty();
         let open = matches!(self.stage, Stage::Open);
-        let limits = &self.node.config.limits;
+        let limits = &self.writes.config.limits;
         let wanted = open
             && self.held.is_none()
             && !self.commits.is_running()
             && self.pending.len() < limits.stream_in_flight_requests
             && self.pending_bytes < limits.stream_in_flight_bytes;
-        let room = self.node.in_flight.has_room();
+        let room = self.writes.in_flight.has_room();
         tokio::select! {
             biased;
             // Comes first. Otherwise a producer that always has more requests would prevent it.
             () = self.stopping.wait(), if open => {
-                self.stop_deadline = Some(Instant::now() + self.node.config.intervals.answer_grace);
+                self.stop_deadline = Some(Instant::now() + self.writes.config.intervals.answer_grace);
                 self.stage = Stage::Draining(Err(errors::shutting_down().to_status()));
             }
             () = self.waiter.marked(), if waiting => {
@@ -191,8 +191,8 @@ impl ProduceStream {
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
             message = self.inbound.next(), if wanted && room => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
-            () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.node),
-            () = self.node.in_flight.room(), if wanted && !room => {}
+            () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.writes),
+            () = self.writes.in_flight.room(), if wanted && !room => {}
         }
         None
     }
@@ -206,7 +206,7 @@ impl ProduceStream {
     }
 
     fn handle_request(&mut self, request: v1::ProduceStreamRequest) {
-        let caller = trace::of_stream(self.node.engine.replicas.tracing(), &request);
+        let caller = trace::of_stream(self.writes.engine.replicas.tracing(), &request);
         let correlation_id = request.correlation_id;
         if let Some(commit) = request.commit {
             let is_followed = commit.next_transaction_follows;
@@ -215,7 +215,7 @@ impl ProduceStream {
             } else if !self.pending.is_empty() {
                 Err(too_early())
             } else {
-                self.commits.begin(&self.node, correlation_id, commit, caller)
+                self.commits.begin(&self.writes, correlation_id, commit, caller)
             };
             if let Err(error) = begun {
                 self.push(correlation_id, Err(error), 0);
@@ -239,7 +239,8 @@ impl ProduceStream {
             return;
         }
         let without_acks = has_no_answer(&produce);
-        let outcome = self.appender.append(&self.node, produce, false, caller, self.node.engine.clock.now());
+        let outcome =
+            self.appender.append(&self.writes, produce, false, caller, self.writes.engine.clock.now());
         self.unflushed_bytes += bytes;
         match outcome {
             Ok(appended) if appended.acks == Acks::None => {}
@@ -267,10 +268,11 @@ impl ProduceStream {
             correlation_id,
             outcome: None,
             deadline: Some(until),
-            charge: self.node.in_flight.charge(bytes),
+            charge: self.writes.in_flight.charge(bytes),
             _registrations: Vec::new(),
         });
-        let waits = self.joins.is_ahead(&request) || self.appender.must_join(&self.node, &request).is_some();
+        let waits =
+            self.joins.is_ahead(&request) || self.appender.must_join(&self.writes, &request).is_some();
         let waiting = Waiting { number, request, transaction, caller, until };
         if !waits {
             self.append_waiting(waiting, false);
@@ -278,7 +280,7 @@ impl ProduceStream {
         }
         self.joins.push(waiting);
         if self.joins.is_next_call_full() {
-            self.joins.send(&self.node);
+            self.joins.send(&self.writes);
         }
     }
 
@@ -301,7 +303,7 @@ impl ProduceStream {
                     _ if waiting.number < self.first_number => {}
                     Err(error) if has_joined => self.finish(waiting.number, Err(error.clone())),
                     // The producer has begun its next transaction meanwhile.
-                    _ if !has_joined && self.appender.must_join(&self.node, &waiting.request).is_some() => {
+                    _ if !has_joined && self.appender.must_join(&self.writes, &waiting.request).is_some() => {
                         self.joins.put_back(waiting);
                         break;
                     }
@@ -315,9 +317,9 @@ impl ProduceStream {
         let Waiting { number, request, transaction, caller, until } = waiting;
         self.unflushed_bytes += weight(&request);
         let key: Key = (request.topic.clone(), request.partition.unwrap_or(-1));
-        match self.appender.append(&self.node, request, joined, caller, self.node.engine.clock.now()) {
+        match self.appender.append(&self.writes, request, joined, caller, self.writes.engine.clock.now()) {
             Err(error) if is_ended(&error) => {
-                self.joins.explain(&self.node, number, (transaction, key, until), error);
+                self.joins.explain(&self.writes, number, (transaction, key, until), error);
             }
             outcome => self.finish(number, outcome),
         }
@@ -348,7 +350,7 @@ impl ProduceStream {
             correlation_id,
             outcome: Some(outcome),
             deadline,
-            charge: self.node.in_flight.charge(bytes),
+            charge: self.writes.in_flight.charge(bytes),
             _registrations: registrations,
         });
     }
@@ -391,7 +393,7 @@ impl ProduceStream {
         if status.code() != Code::OutOfRange {
             return status;
         }
-        let most = self.node.config.limits.max_request_bytes;
+        let most = self.writes.config.limits.max_request_bytes;
         ApiError::new(ErrorCode::MessageTooLarge, format!("a request has at most {most} bytes"))
             .with_field("produce")
             .to_status()
@@ -399,8 +401,8 @@ impl ProduceStream {
 }
 
 /// The first message of a stream.
-pub fn opened(node: &Node) -> v1::ProduceStreamResponse {
-    let limits = &node.config.limits;
+pub fn opened(writes: &Writes) -> v1::ProduceStreamResponse {
+    let limits = &writes.config.limits;
     let opened = v1::ProduceStreamOpened {
         max_in_flight_bytes: limits.stream_in_flight_bytes as u64,
         max_request_bytes: limits.max_request_bytes as u64,

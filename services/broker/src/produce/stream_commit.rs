@@ -6,8 +6,8 @@
 //! transaction.
 
 use crate::access::{Access, CheckedRequest};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::produce::Writes;
 use crate::transaction::{self, join::Transaction};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -74,12 +74,12 @@ impl StreamCommits {
     /// Errors: `PERMISSION_DENIED`.
     pub fn begin(
         &mut self,
-        node: &Arc<Node>,
+        writes: &Arc<Writes>,
         correlation_id: u64,
         commit: v1::ProduceStreamCommit,
         span: Option<SpanContext>,
     ) -> Result<(), ApiError> {
-        let leader_markers = self.leader_markers(node, &commit);
+        let leader_markers = self.leader_markers(writes, &commit);
         let v1::ProduceStreamCommit {
             transactional_id,
             producer_id,
@@ -89,10 +89,10 @@ impl StreamCommits {
         let outcome = v1::TransactionOutcome::Commit.into();
         let request = v1::EndTransactionRequest { transactional_id, producer_id, producer_epoch, outcome };
         request.check(&self.access)?;
-        let (node, caller) =
-            (Arc::clone(node), Caller::of_broker(Instant::now() + MAX_WAIT).with_access(&self.access));
+        let (writes, caller) =
+            (Arc::clone(writes), Caller::of_broker(Instant::now() + MAX_WAIT).with_access(&self.access));
         let commit = async move {
-            let answer = transaction::end(&node, &caller, request, leader_markers).await;
+            let answer = transaction::end(&writes.transactions, &caller, request, leader_markers).await;
             // After any other answer, another transaction or even another producer may have the next higher
             // epoch.
             let is_as_expected = answer.as_ref().is_ok_and(|next| {
@@ -118,7 +118,7 @@ impl StreamCommits {
 
     fn leader_markers(
         &mut self,
-        node: &Node,
+        writes: &Writes,
         commit: &v1::ProduceStreamCommit,
     ) -> Option<internal::LeaderMarkers> {
         let Joined { transaction, partitions, markers, pause } = self.joined.take()?;
@@ -134,7 +134,7 @@ impl StreamCommits {
             let (topic, partitions) = (at.topic.to_string(), vec![at.partition.get()]);
             v1::TopicPartitions { topic, partitions, ..Default::default() }
         });
-        let delay = node.config.intervals.marker_delay;
+        let delay = writes.config.intervals.marker_delay;
         // The next transaction will probably begin as soon as this one did.
         let is_quick = pause.is_some_and(|pause| pause < delay);
         Some(internal::LeaderMarkers {

@@ -5,8 +5,8 @@ use super::request::{DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
 use super::transactional::transaction_of;
 use super::{AppendedRequest, Appender, weight};
 use crate::acks::{timed_out, wait_for_acks};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::produce::Writes;
 use crate::trace;
 use crate::transaction::join::{explain, join};
 use crate::transaction::join_span::JoinSpan;
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 
 /// Serves one call. `deadline` is the time by which the answer must be sent, if the call has a deadline.
 pub async fn produce(
-    node: &Node,
+    writes: &Writes,
     request: v1::ProduceRequest,
     writer: Writer,
     deadline: Option<Instant>,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    let Some(_charge) = node.in_flight.try_charge(weight(&request)) else {
+    let Some(_charge) = writes.in_flight.try_charge(weight(&request)) else {
         return Err(ApiError::new(
             ErrorCode::Throttled,
             "the broker holds as many bytes of unacknowledged records as it may; retry after a pause",
@@ -31,9 +31,9 @@ pub async fn produce(
     };
     let without_acks = has_no_answer(&request);
     let partition = request.partition.unwrap_or(-1);
-    let caller = trace::current(node.engine.replicas.tracing());
+    let caller = trace::current(writes.engine.replicas.tracing());
     let begun = Instant::now();
-    let appended = match append(node, request, writer, caller, deadline).await {
+    let appended = match append(writes, request, writer, caller, deadline).await {
         Ok(appended) => appended,
         Err(error) if without_acks => {
             tracing::debug!(%error, "a produce request without acks was refused");
@@ -52,13 +52,13 @@ pub async fn produce(
     tokio::select! {
         () = settle(&appended) => appended.answer(timed_out),
         () = tokio::time::sleep_until(until) => appended.answer(timed_out),
-        () = node.engine.answers_due() => appended.answer(errors::shutting_down),
+        () = writes.engine.answers_due() => appended.answer(errors::shutting_down),
     }
 }
 
 /// Appends the records, after their partition has joined the transaction if they belong to one.
 async fn append(
-    node: &Node,
+    writes: &Writes,
     request: v1::ProduceRequest,
     writer: Writer,
     caller: Option<SpanContext>,
@@ -66,25 +66,27 @@ async fn append(
 ) -> Result<AppendedRequest, ApiError> {
     let mut appender = Appender::new(writer);
     let Some(transaction) = transaction_of(&request) else {
-        return appender.append(node, request, false, caller, node.engine.clock.now());
+        return appender.append(writes, request, false, caller, writes.engine.clock.now());
     };
     let until =
         Instant::now() + ProduceOptions::of(&request).map_or(DEFAULT_TIMEOUT, |options| options.timeout);
     let until = deadline.map_or(until, |deadline| until.min(deadline));
     let client = Caller::of_broker(until);
     let (topic, partition) = (request.topic.clone(), request.partition.unwrap_or(-1));
-    let joins = appender.must_join(node, &request).is_some();
+    let joins = appender.must_join(writes, &request).is_some();
     let mut markers = Vec::new();
     if joins {
-        let span = JoinSpan::begin(node, caller.as_ref(), &topic, partition);
-        let joined = join(node, &client, &transaction, [(topic.as_str(), partition)]).await;
+        let span = JoinSpan::begin(&writes.transactions, caller.as_ref(), &topic, partition);
+        let joined = join(&writes.transactions, &client, &transaction, [(topic.as_str(), partition)]).await;
         span.into_iter().for_each(|span| span.end(&joined));
         markers = joined?;
     }
-    let appended = appender.append(node, request, joins, caller, node.engine.clock.now());
+    let appended = appender.append(writes, request, joins, caller, writes.engine.clock.now());
     drop(markers);
     match appended {
-        Err(error) => Err(explain(node, &client, &transaction, (&topic, partition), error).await),
+        Err(error) => {
+            Err(explain(&writes.transactions, &client, &transaction, (&topic, partition), error).await)
+        }
         appended => appended,
     }
 }

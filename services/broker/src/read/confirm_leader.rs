@@ -15,7 +15,7 @@
 //! An offset below the start of the log needs no such check. The start only rises, so an outdated leader has
 //! a lower one.
 
-use crate::node::Node;
+use crate::local::Local;
 use thalweg_core::{ErrorCode, LeaderEpoch};
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, Detail};
@@ -30,7 +30,7 @@ pub fn is_beyond_end(error: &ApiError) -> bool {
 /// Returns the error for a read that failed while this broker believed to lead the partition in `epoch`.
 /// Takes at most two seconds, whatever the controllers do.
 pub async fn confirm_leader(
-    node: &Node,
+    local: &Local,
     partition: &Partition,
     epoch: LeaderEpoch,
     error: ApiError,
@@ -39,17 +39,17 @@ pub async fn confirm_leader(
         return error;
     }
     let at = partition.topic_partition();
-    let confirmed = node.wait_for_current_metadata().await;
+    let confirmed = local.wait_for_current_metadata().await;
     if confirmed {
-        let image = node.engine.metadata.image();
+        let image = local.engine.metadata.image();
         let state = image.topic(at.topic.as_str()).and_then(|topic| topic.partition(at.partition));
         let leads =
-            state.is_some_and(|state| state.leader == node.config.node_id && state.leader_epoch == epoch);
+            state.is_some_and(|state| state.leader == local.config.node_id && state.leader_epoch == epoch);
         if leads && partition.leading().is_some_and(|role| role.leader_epoch == epoch) {
             return error;
         }
-        if state.is_none_or(|state| state.leader != node.config.node_id) {
-            return node.engine.not_led_here(at.topic.as_str(), at.partition.get());
+        if state.is_none_or(|state| state.leader != local.config.node_id) {
+            return local.engine.not_led_here(at.topic.as_str(), at.partition.get());
         }
     }
     unconfirmed(partition)
@@ -57,13 +57,13 @@ pub async fn confirm_leader(
 
 /// The same as [`confirm_leader`], for a caller that waits only until `deadline`.
 pub async fn confirm_leader_by(
-    node: &Node,
+    local: &Local,
     partition: &Partition,
     epoch: LeaderEpoch,
     error: ApiError,
     deadline: Option<Instant>,
 ) -> ApiError {
-    let confirmed = confirm_leader(node, partition, epoch, error);
+    let confirmed = confirm_leader(local, partition, epoch, error);
     match deadline {
         Some(deadline) => {
             tokio::time::timeout_at(deadline, confirmed).await.unwrap_or_else(|_| unconfirmed(partition))

@@ -5,7 +5,7 @@
 use super::confirm_leader::confirm_leader_by;
 use super::{Amount, Chunk, Format, ReadOptions, check_routing, decode, partition_error, read, read_bound};
 use crate::byte_budget::Charge;
-use crate::node::Node;
+use crate::local::Local;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -31,33 +31,33 @@ pub const MAX_WAIT_MS: u32 = 300_000;
 /// caller must keep the charge as long as the answer. If the memory budget for answers is used up, the answer
 /// has less data or is refused with `THROTTLED`.
 pub async fn fetch(
-    node: &Node,
+    local: &Local,
     request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
-    let options = FetchOptions::of(node, &request)?;
+    let options = FetchOptions::of(local, &request)?;
     let is_single = request.partitions.len() == 1;
-    let mut poll = LongPoll::new(options, request.partitions.len(), node.answers.charge(0));
+    let mut poll = LongPoll::new(options, request.partitions.len(), local.answers.charge(0));
     for wanted in request.partitions {
-        match find(node, &wanted) {
+        match find(local, &wanted) {
             Ok(partition) => poll.add(wanted, partition),
             Err(error) if is_single => return Err(error),
             Err(error) => poll.refused.push(partition_error(wanted.topic, wanted.partition, 0, &error)),
         }
     }
-    poll.read_all(node);
+    poll.read_all(local);
     if !poll.is_enough() && !options.max_wait.is_zero() {
         let until = Instant::now() + options.max_wait;
         let until = deadline.map_or(until, |deadline| until.min(deadline));
-        poll.wait(node, until).await;
+        poll.wait(local, until).await;
     }
     let old_bytes = poll.old_bytes();
-    let pause = if old_bytes > 0 { node.engine.bulk_reads.reserve(old_bytes) } else { Duration::ZERO };
+    let pause = if old_bytes > 0 { local.engine.bulk_reads.reserve(old_bytes) } else { Duration::ZERO };
     if !pause.is_zero() {
         let until = Instant::now() + pause;
         tokio::time::sleep_until(deadline.map_or(until, |deadline| until.min(deadline))).await;
     }
-    poll.confirm_leaders(node, deadline).await;
+    poll.confirm_leaders(local, deadline).await;
     poll.answer(is_single)
 }
 
@@ -71,8 +71,8 @@ struct FetchOptions {
 }
 
 impl FetchOptions {
-    fn of(node: &Node, request: &v1::FetchRequest) -> Result<FetchOptions, ApiError> {
-        let limits = &node.config.limits;
+    fn of(local: &Local, request: &v1::FetchRequest) -> Result<FetchOptions, ApiError> {
+        let limits = &local.config.limits;
         if request.partitions.is_empty() || request.partitions.len() > MAX_PARTITIONS {
             return Err(ApiError::invalid("partitions", format!("name 1 to {MAX_PARTITIONS} partitions")));
         }
@@ -105,14 +105,14 @@ impl FetchOptions {
     }
 }
 
-fn find(node: &Node, wanted: &v1::FetchPartition) -> Result<Arc<Partition>, ApiError> {
+fn find(local: &Local, wanted: &v1::FetchPartition) -> Result<Arc<Partition>, ApiError> {
     if wanted.offset < 0 {
         return Err(ApiError::invalid(
             "offset",
             "an offset must not be negative; ListOffsets finds the first and last offset",
         ));
     }
-    let partition = node.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition)?;
+    let partition = local.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition)?;
     check_epoch(wanted.current_leader_epoch, partition.role().leader_epoch)?;
     divergence::check(&partition, Offset(wanted.offset), wanted.last_leader_epoch)?;
     Ok(partition)
@@ -190,17 +190,17 @@ impl LongPoll {
         self.entries.iter().filter(is_behind).map(|entry| entry.bytes).sum()
     }
 
-    fn read_all(&mut self, node: &Node) {
+    fn read_all(&mut self, local: &Local) {
         self.is_passing = false;
         for at in 0..self.entries.len() {
             if self.bytes >= self.options.max_bytes && self.bytes > 0 {
                 break;
             }
-            self.read_one(node, at);
+            self.read_one(local, at);
         }
     }
 
-    fn read_one(&mut self, node: &Node, at: usize) {
+    fn read_one(&mut self, local: &Local, at: usize) {
         // Collect stored batches in both formats, so that the byte limits mean the same. Plain records are
         // decoded at the end.
         let read_options = ReadOptions { format: Format::Batches, ..self.options.read };
@@ -214,10 +214,10 @@ impl LongPoll {
             }
             let leading = entry.partition.leading().map(|role| role.leader_epoch);
             if leading.is_none() {
-                entry.error = Some(node.engine.not_led_here(&entry.wanted.topic, entry.wanted.partition));
+                entry.error = Some(local.engine.not_led_here(&entry.wanted.topic, entry.wanted.partition));
                 return;
             }
-            if !node.answers.has_room() {
+            if !local.answers.has_room() {
                 self.out_of_budget = true;
                 return;
             }
@@ -264,12 +264,12 @@ impl LongPoll {
     }
 
     /// Confirms the leadership before any error that says that an offset is beyond the end.
-    async fn confirm_leaders(&mut self, node: &Node, deadline: Option<Instant>) {
+    async fn confirm_leaders(&mut self, local: &Local, deadline: Option<Instant>) {
         // Run all checks concurrently: they share one call to the controllers.
         let mut unconfirmed = Vec::new();
         for (at, entry) in self.entries.iter().enumerate() {
             if let (Some(error), Some(epoch)) = (&entry.error, entry.refused_in) {
-                let confirmed = confirm_leader_by(node, &entry.partition, epoch, error.clone(), deadline);
+                let confirmed = confirm_leader_by(local, &entry.partition, epoch, error.clone(), deadline);
                 unconfirmed.push(async move { (at, confirmed.await) });
             }
         }
@@ -279,23 +279,23 @@ impl LongPoll {
     }
 
     /// Waits for notifications, and reads only partitions that have one.
-    async fn wait(&mut self, node: &Node, until: Instant) {
+    async fn wait(&mut self, local: &Local, until: Instant) {
         let waiter = Waiter::new();
         let registrations: Vec<Registration> = (0u32..)
             .zip(&self.entries)
             .map(|(at, entry)| entry.partition.register(waiter.slot(at)))
             .collect();
         // A change between the first read and the registration sent no notification, so read again.
-        self.read_all(node);
+        self.read_all(local);
         let sleep = tokio::time::sleep_until(until);
-        let stopping = node.engine.shutdown.triggered();
+        let stopping = local.engine.shutdown.triggered();
         tokio::pin!(sleep, stopping);
         let mut marked = Vec::new();
         while !self.is_enough() {
             tokio::select! {
                 () = waiter.marked() => {}
                 () = tokio::task::yield_now(), if self.is_passing => {
-                    self.read_all(node);
+                    self.read_all(local);
                     continue;
                 }
                 () = &mut sleep => return,
@@ -304,7 +304,7 @@ impl LongPoll {
             waiter.take_ready(&mut marked);
             for at in marked.drain(..) {
                 registrations[at as usize].acknowledge();
-                self.read_one(node, at as usize);
+                self.read_one(local, at as usize);
             }
         }
     }

@@ -9,8 +9,8 @@ use super::credit::Credit;
 use super::fetch::MAX_PARTITIONS;
 use super::reader::{PartitionRead, Reader};
 use super::{Amount, Format, ReadOptions, check_routing, partition_error, read_bound};
+use crate::local::Local;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
 use crate::stopping::Stopping;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -30,11 +30,11 @@ const DEFAULT_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Serves one stream that reads at most `max_partitions` partitions.
 pub fn serve(
-    node: Arc<Node>,
+    local: Arc<Local>,
     inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
 ) -> MessageStream<v1::FetchStreamResponse> {
-    stream::unfold(FetchStream::new(node, inbound, max_partitions), |mut stream| async move {
+    stream::unfold(FetchStream::new(local, inbound, max_partitions), |mut stream| async move {
         let message = stream.next().await?;
         Some((message.map(|data| v1::FetchStreamResponse { data: Some(data) }), stream))
     })
@@ -42,7 +42,7 @@ pub fn serve(
 }
 
 struct FetchStream {
-    node: Arc<Node>,
+    local: Arc<Local>,
     inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
     stage: Stage,
@@ -67,10 +67,10 @@ enum Stage {
 }
 
 impl FetchStream {
-    fn new(node: Arc<Node>, inbound: MessageStream<v1::FetchStreamRequest>, max_partitions: usize) -> Self {
-        let stopping = node.stopping();
+    fn new(local: Arc<Local>, inbound: MessageStream<v1::FetchStreamRequest>, max_partitions: usize) -> Self {
+        let stopping = Stopping::of(&local.engine);
         FetchStream {
-            node,
+            local,
             inbound,
             max_partitions,
             stage: Stage::New,
@@ -128,7 +128,7 @@ impl FetchStream {
             return None;
         }
         let amount = Amount {
-            max_bytes: self.node.engine.bulk_reads.read_size(*chunk_bytes),
+            max_bytes: self.local.engine.bulk_reads.read_size(*chunk_bytes),
             whole_first: true,
             max_records: self.credit.records().map_or(u64::MAX, |records| records.unsigned_abs()),
             until: None,
@@ -137,20 +137,20 @@ impl FetchStream {
         };
         loop {
             let PartitionRead { topic, index, tag, outcome, unconfirmed } =
-                reader.read_next(&self.node, amount)?;
+                reader.read_next(&self.local, amount)?;
             match (outcome, unconfirmed) {
                 (Ok(chunk), _) => {
                     self.credit.spend(chunk.bytes, || chunk.records());
                     if chunk.next_offset < chunk.readable_end {
-                        self.pause = self.node.engine.bulk_reads.reserve(chunk.bytes);
+                        self.pause = self.local.engine.bulk_reads.reserve(chunk.bytes);
                     }
                     return Some(chunk.into_proto(&topic, index, tag));
                 }
                 (Err(error), None) => return Some(partition_error(topic, index, tag, &error)),
                 (Err(error), Some((partition, epoch))) => {
-                    let node = Arc::clone(&self.node);
+                    let local = Arc::clone(&self.local);
                     self.unconfirmed.push(Box::pin(async move {
-                        let error = confirm_leader(&node, &partition, epoch, error).await;
+                        let error = confirm_leader(&local, &partition, epoch, error).await;
                         partition_error(topic, index, tag, &error)
                     }));
                 }
@@ -231,7 +231,7 @@ impl FetchStream {
     }
 
     fn start(&mut self, start: v1::FetchStreamStart) -> Result<(), ApiError> {
-        let limits = &self.node.config.limits;
+        let limits = &self.local.config.limits;
         let chunk_bytes = start.max_chunk_bytes.map_or(DEFAULT_CHUNK_BYTES, |bytes| bytes as usize);
         if chunk_bytes == 0 || chunk_bytes > limits.max_chunk_bytes {
             return Err(ApiError::invalid(
@@ -271,7 +271,7 @@ impl FetchStream {
                     "an offset must not be negative; ListOffsets finds the first and last offset",
                 ))
             } else {
-                let led = self.node.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition);
+                let led = self.local.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition);
                 led.and_then(|partition| {
                     divergence::check(&partition, Offset(wanted.offset), wanted.last_leader_epoch)?;
                     Ok(partition)

@@ -1,7 +1,7 @@
 //! ListOffsets and DeleteRecords: finds the start and end of partitions, and moves the start.
 
 use super::{SETTLE_TIMEOUT, check_routing, read_bound};
-use crate::node::Node;
+use crate::local::Local;
 use std::sync::Arc;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
@@ -17,7 +17,7 @@ pub const MAX_PARTITIONS: usize = 10_000;
 
 /// Serves ListOffsets. Lookups by timestamp read files, so they run on a blocking thread.
 pub async fn list_offsets(
-    node: Arc<Node>,
+    local: Arc<Local>,
     request: v1::ListOffsetsRequest,
 ) -> Result<v1::ListOffsetsResponse, ApiError> {
     check_count(request.partitions.len())?;
@@ -27,9 +27,9 @@ pub async fn list_offsets(
     let reads_files = request.partitions.iter().any(|wanted| {
         wanted.spec == v1::OffsetSpec::Timestamp as i32 || wanted.spec == v1::OffsetSpec::MaxTimestamp as i32
     });
-    settle(&node, &request.partitions).await;
+    settle(&local, &request.partitions).await;
     let look = move || {
-        let results = request.partitions.into_iter().map(|wanted| match offset_of(&node, &wanted, bound) {
+        let results = request.partitions.into_iter().map(|wanted| match offset_of(&local, &wanted, bound) {
             Ok(result) => Ok(result),
             Err(error) if is_single => Err(error),
             Err(error) => Ok(v1::ListOffsetsResult {
@@ -49,10 +49,10 @@ pub async fn list_offsets(
 }
 
 /// Waits a moment for newly elected leaders to learn their high watermark.
-async fn settle(node: &Node, partitions: &[v1::ListOffsetsPartition]) {
+async fn settle(local: &Local, partitions: &[v1::ListOffsetsPartition]) {
     let until = Instant::now() + SETTLE_TIMEOUT;
     for wanted in partitions.iter().filter(|wanted| wanted.spec != v1::OffsetSpec::Earliest as i32) {
-        if let Ok(partition) = node.engine.led_here(&wanted.topic, wanted.partition) {
+        if let Ok(partition) = local.engine.led_here(&wanted.topic, wanted.partition) {
             // A partition that is not ready by then gets an error of its own.
             let _ = wait_until_settled(&partition, until).await;
         }
@@ -60,13 +60,13 @@ async fn settle(node: &Node, partitions: &[v1::ListOffsetsPartition]) {
 }
 
 fn offset_of(
-    node: &Node,
+    local: &Local,
     wanted: &v1::ListOffsetsPartition,
     bound: ReadBound,
 ) -> Result<v1::ListOffsetsResult, ApiError> {
     let spec = v1::OffsetSpec::try_from(wanted.spec)
         .map_err(|_| ApiError::invalid("spec", format!("{} is not a valid offset spec", wanted.spec)))?;
-    let partition = node.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition)?;
+    let partition = local.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition)?;
     if let (Some(least), Some(role)) = (wanted.min_leader_epoch, partition.leading())
         && role.leader_epoch < LeaderEpoch(least)
     {
@@ -112,7 +112,7 @@ fn offset_of(
 
 /// Serves DeleteRecords. Returns once the new log start offset is durable.
 pub async fn delete_records(
-    node: Arc<Node>,
+    local: Arc<Local>,
     request: v1::DeleteRecordsRequest,
 ) -> Result<v1::DeleteRecordsResponse, ApiError> {
     check_count(request.partitions.len())?;
@@ -120,13 +120,13 @@ pub async fn delete_records(
     let is_single = request.partitions.len() == 1;
     let until = Instant::now() + SETTLE_TIMEOUT;
     for wanted in &request.partitions {
-        if let Ok(partition) = node.engine.led_here(&wanted.topic, wanted.partition) {
+        if let Ok(partition) = local.engine.led_here(&wanted.topic, wanted.partition) {
             let _ = wait_until_settled(&partition, until).await;
         }
     }
     run_blocking(move || {
         let results =
-            request.partitions.into_iter().map(|wanted| match delete(&node, &wanted, request.force) {
+            request.partitions.into_iter().map(|wanted| match delete(&local, &wanted, request.force) {
                 Ok(log_start) => Ok(v1::DeleteRecordsResult {
                     topic: wanted.topic,
                     partition: wanted.partition,
@@ -146,9 +146,9 @@ pub async fn delete_records(
     .await
 }
 
-fn delete(node: &Node, wanted: &v1::DeleteRecordsPartition, force: bool) -> Result<Offset, ApiError> {
-    let partition = node.engine.led_here(&wanted.topic, wanted.partition)?;
-    check_policy(node, &wanted.topic)?;
+fn delete(local: &Local, wanted: &v1::DeleteRecordsPartition, force: bool) -> Result<Offset, ApiError> {
+    let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
+    check_policy(local, &wanted.topic)?;
     let log = partition.log();
     let high_watermark = log.high_watermark();
     let before = match Offset(wanted.before_offset) {
@@ -179,8 +179,8 @@ fn delete(node: &Node, wanted: &v1::DeleteRecordsPartition, force: bool) -> Resu
 /// Refuses to delete records of internal topics, and of topics without the `delete` cleanup policy, as Kafka
 /// does. In a topic that is only compacted, every key's last record is current data. The cluster itself
 /// depends on its internal topics.
-fn check_policy(node: &Node, topic: &str) -> Result<(), ApiError> {
-    let image = node.engine.metadata.image();
+fn check_policy(local: &Local, topic: &str) -> Result<(), ApiError> {
+    let image = local.engine.metadata.image();
     let Some(topic) = image.topic(topic) else { return Ok(()) };
     if !topic.internal && topic.config.cleanup_policy.delete {
         return Ok(());

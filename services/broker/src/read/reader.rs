@@ -3,7 +3,7 @@
 
 use super::confirm_leader::is_beyond_end;
 use super::{Amount, Chunk, ReadOptions, read};
-use crate::node::Node;
+use crate::local::Local;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl Reader {
 
     /// Reads the next partition that has data or an error; `None` if there is none at the moment. If this
     /// broker no longer leads the partition, returns that error and stops reading the partition.
-    pub fn read_next(&mut self, node: &Node, amount: Amount) -> Option<PartitionRead> {
+    pub fn read_next(&mut self, local: &Local, amount: Amount) -> Option<PartitionRead> {
         self.take_marks();
         while let Some(at) = self.ready.pop_front() {
             let Some(assigned) = &mut self.slots[at as usize] else { continue };
@@ -131,7 +131,7 @@ impl Reader {
             let mut unconfirmed = None;
             let leading = partition.leading().map(|role| role.leader_epoch);
             let outcome = match leading {
-                None => Err(node.engine.not_led_here(&assigned.topic, assigned.index)),
+                None => Err(local.engine.not_led_here(&assigned.topic, assigned.index)),
                 Some(epoch) => {
                     let amount = Amount {
                         until: assigned.until,

@@ -6,7 +6,7 @@
 use super::confirm_leader::confirm_leader;
 use super::reader::{PartitionRead, Reader};
 use super::{Amount, Format, ReadOptions, SETTLE_TIMEOUT, read_bound};
-use crate::node::Node;
+use crate::local::Local;
 use crate::stopping::Stopping;
 use futures_util::{Stream, stream};
 use std::collections::{BTreeSet, HashMap};
@@ -29,12 +29,12 @@ const CHUNK_BYTES: usize = 256 * 1024;
 
 /// Opens the stream. Has the same errors as Fetch, and they end the call.
 pub async fn tail(
-    node: Arc<Node>,
+    local: Arc<Local>,
     request: v1::TailRequest,
 ) -> Result<impl Stream<Item = Result<v1::TailResponse, Status>> + use<>, ApiError> {
     let bound = read_bound(request.isolation_level)?;
     let start = Start::of(&request)?;
-    let partitions = partitions(&node, &request)?;
+    let partitions = partitions(&local, &request)?;
     if request.until_end || !matches!(start, Start::Earliest | Start::Offset(_)) {
         let until = Instant::now() + SETTLE_TIMEOUT;
         for partition in &partitions {
@@ -46,7 +46,7 @@ pub async fn tail(
         for partition in &partitions {
             let Some(epoch) = partition.leading().map(|role| role.leader_epoch) else { continue };
             if let Err(error) = start.offset(partition, bound) {
-                return Err(confirm_leader(&node, partition, epoch, error).await);
+                return Err(confirm_leader(&local, partition, epoch, error).await);
             }
         }
     }
@@ -62,7 +62,7 @@ pub async fn tail(
     .await
     .map_err(|error| errors::internal("the start could not be looked up", error))??;
 
-    let max_inflated_bytes = node.config.limits.max_inflated_bytes;
+    let max_inflated_bytes = local.config.limits.max_inflated_bytes;
     let mut reader = Reader::new(ReadOptions { format: Format::Records, bound, max_inflated_bytes });
     let mut ends = HashMap::new();
     for (partition, offset) in starts {
@@ -76,8 +76,8 @@ pub async fn tail(
         reader.assign(&partition, 0, offset, request.until_end.then_some(end));
     }
     let state = Tail {
-        stopping: node.stopping(),
-        node,
+        stopping: Stopping::of(&local.engine),
+        local,
         reader,
         ends: request.until_end.then_some(ends),
         left: if request.max_records == 0 { u64::MAX } else { request.max_records },
@@ -137,7 +137,7 @@ impl Start {
     }
 }
 
-fn partitions(node: &Node, request: &v1::TailRequest) -> Result<Vec<Arc<Partition>>, ApiError> {
+fn partitions(local: &Local, request: &v1::TailRequest) -> Result<Vec<Arc<Partition>>, ApiError> {
     if request.topic.is_empty() {
         return Err(ApiError::invalid("topic", "name the topic to read"));
     }
@@ -145,17 +145,17 @@ fn partitions(node: &Node, request: &v1::TailRequest) -> Result<Vec<Arc<Partitio
         return Err(ApiError::invalid("partitions", format!("name at most {MAX_PARTITIONS} partitions")));
     }
     let count =
-        node.engine.metadata.partition_count(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
+        local.engine.metadata.partition_count(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
     // Each partition once, in order.
     let mut wanted: BTreeSet<i32> = request.partitions.iter().copied().collect();
     if wanted.is_empty() {
         wanted.extend((0..count).map(|index| index as i32));
     }
-    wanted.into_iter().map(|partition| node.engine.led_here(&request.topic, partition)).collect()
+    wanted.into_iter().map(|partition| local.engine.led_here(&request.topic, partition)).collect()
 }
 
 struct Tail {
-    node: Arc<Node>,
+    local: Arc<Local>,
     reader: Reader,
     /// With `until_end`: the end offset of each partition that is still being read.
     ends: Option<HashMap<i32, Offset>>,
@@ -183,12 +183,12 @@ impl Tail {
                 until: None,
                 checked: 0,
             };
-            match self.reader.read_next(&self.node, amount) {
+            match self.reader.read_next(&self.local, amount) {
                 Some(mut result) => {
                     if let Ok(chunk) = &result.outcome
                         && chunk.next_offset < chunk.readable_end
                     {
-                        let pause = self.node.engine.bulk_reads.reserve(chunk.bytes);
+                        let pause = self.local.engine.bulk_reads.reserve(chunk.bytes);
                         if !pause.is_zero() {
                             tokio::time::sleep(pause).await;
                         }
@@ -197,7 +197,7 @@ impl Tail {
                         (result.unconfirmed.take(), &result.outcome)
                     {
                         result.outcome =
-                            Err(confirm_leader(&self.node, &partition, epoch, error.clone()).await);
+                            Err(confirm_leader(&self.local, &partition, epoch, error.clone()).await);
                     }
                     let answer = self.answer(result);
                     // The position can move without records, because of transaction markers.

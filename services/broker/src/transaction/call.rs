@@ -6,9 +6,10 @@
 
 use super::{check, shards};
 use crate::byte_budget::Charge;
+use crate::caller::Caller;
 use crate::coordinator::call::ask;
-use crate::coordinator::{Caller, Repeat, Subject, unexpected_reply};
-use crate::node::Node;
+use crate::coordinator::{Repeat, Subject, unexpected_reply};
+use crate::transaction::Transactions;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
 use thalweg_core::{ProducerId, TopicPartition};
@@ -20,13 +21,13 @@ use tokio::time::Instant;
 
 /// Gives a transactional id a producer, and ends the transaction that its last producer left open.
 pub async fn init_producer(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     id: &TransactionalId,
     call: internal::InitTransactionalProducer,
 ) -> Result<v1::InitProducerResponse, ApiError> {
     let call = Call::InitProducer(call);
-    match ask(node, caller, Subject::Transaction(id), call, Repeat::Safe).await? {
+    match ask(&transactions.coordinators, caller, Subject::Transaction(id), call, Repeat::Safe).await? {
         (Reply::InitProducer(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
@@ -35,14 +36,14 @@ pub async fn init_producer(
 /// Adds partitions to a transaction. Returns the marker of the previous transaction if the partitions may not
 /// have it.
 pub async fn join(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     id: &TransactionalId,
     call: internal::JoinTransaction,
 ) -> Result<Option<internal::TransactionMarker>, ApiError> {
-    shards::check_topic(node).await?;
+    shards::check_topic(transactions).await?;
     let call = Call::JoinTransaction(call);
-    match ask(node, caller, Subject::Transaction(id), call, Repeat::Safe).await? {
+    match ask(&transactions.coordinators, caller, Subject::Transaction(id), call, Repeat::Safe).await? {
         (Reply::JoinTransaction(answer), _) => Ok(answer.previous),
         _ => Err(unexpected_reply()),
     }
@@ -50,7 +51,7 @@ pub async fn join(
 
 /// Commits or aborts a transaction.
 pub async fn end(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     request: v1::EndTransactionRequest,
     leader_markers: Option<internal::LeaderMarkers>,
@@ -58,14 +59,14 @@ pub async fn end(
     let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
     check::producer(request.producer_id, request.producer_epoch)?;
     check::outcome(request.outcome)?;
-    shards::check_topic(node).await?;
+    shards::check_topic(transactions).await?;
     let fresh_producer_id = match request.producer_epoch >= LAST_PRODUCER_EPOCH.get().into() {
-        true => fresh_producer_id(node, caller.until()).await?.get(),
+        true => fresh_producer_id(transactions, caller.until()).await?.get(),
         false => -1,
     };
     let call = internal::EndTransaction { request: Some(request), fresh_producer_id, leader_markers };
     let call = Call::EndTransaction(call);
-    match ask(node, caller, Subject::Transaction(&id), call, Repeat::Safe).await? {
+    match ask(&transactions.coordinators, caller, Subject::Transaction(&id), call, Repeat::Safe).await? {
         (Reply::EndTransaction(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
@@ -73,14 +74,15 @@ pub async fn end(
 
 /// Describes a transactional id. Keep the charge as long as the answer.
 pub async fn describe(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     id: &TransactionalId,
 ) -> Result<(v1::TransactionDescription, Charge), ApiError> {
-    shards::check_topic(node).await?;
+    shards::check_topic(transactions).await?;
     let request = v1::DescribeTransactionsRequest { transactional_ids: vec![id.to_string()] };
     let call = Call::DescribeTransaction(request);
-    let (reply, charge) = ask(node, caller, Subject::Transaction(id), call, Repeat::Safe).await?;
+    let (reply, charge) =
+        ask(&transactions.coordinators, caller, Subject::Transaction(id), call, Repeat::Safe).await?;
     let Reply::DescribeTransaction(mut answer) = reply else { return Err(unexpected_reply()) };
     let described = answer.transactions.pop().ok_or_else(unexpected_reply)?;
     match &described.error {
@@ -90,12 +92,12 @@ pub async fn describe(
 }
 
 /// Aborts the current transaction of a transactional id, whoever its producer is.
-pub async fn abort(node: &Node, caller: &Caller, id: &str) -> Result<(), ApiError> {
+pub async fn abort(transactions: &Transactions, caller: &Caller, id: &str) -> Result<(), ApiError> {
     let id = check::transactional_id(id, "transactional_id")?;
-    shards::check_topic(node).await?;
+    shards::check_topic(transactions).await?;
     let request = v1::AbortTransactionRequest { transactional_id: id.to_string(), partition: None };
     let call = Call::AbortTransaction(request);
-    match ask(node, caller, Subject::Transaction(&id), call, Repeat::Never).await? {
+    match ask(&transactions.coordinators, caller, Subject::Transaction(&id), call, Repeat::Never).await? {
         (Reply::AbortTransaction(_), _) => Ok(()),
         _ => Err(unexpected_reply()),
     }
@@ -103,7 +105,7 @@ pub async fn abort(node: &Node, caller: &Caller, id: &str) -> Result<(), ApiErro
 
 /// Ends transactions in one shard of groups. Returns one result for each marker.
 pub async fn end_offset_transactions(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     shard: &TopicPartition,
     markers: Vec<internal::TransactionMarker>,
@@ -111,7 +113,8 @@ pub async fn end_offset_transactions(
     let count = markers.len();
     let call = internal::EndOffsetTransactions { shard: shard.partition.get(), markers };
     let call = Call::EndOffsetTransactions(call);
-    let (reply, _) = ask(node, caller, Subject::Shard(shard), call, Repeat::Safe).await?;
+    let (reply, _) =
+        ask(&transactions.coordinators, caller, Subject::Shard(shard), call, Repeat::Safe).await?;
     match reply {
         Reply::EndOffsetTransactions(answer) if answer.results.len() == count => {
             let result = |result: internal::MarkerResult| match &result.error {
@@ -126,13 +129,13 @@ pub async fn end_offset_transactions(
 
 /// Lists the transactions that have offsets in one shard of groups, as the markers that would abort them.
 pub async fn list_offset_transactions(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     shard: &TopicPartition,
 ) -> Result<Vec<internal::TransactionMarker>, ApiError> {
     let call =
         Call::ListOffsetTransactions(internal::ListOffsetTransactions { shard: shard.partition.get() });
-    match ask(node, caller, Subject::Shard(shard), call, Repeat::Safe).await? {
+    match ask(&transactions.coordinators, caller, Subject::Shard(shard), call, Repeat::Safe).await? {
         (Reply::ListOffsetTransactions(answer), _) => Ok(answer.markers),
         _ => Err(unexpected_reply()),
     }
@@ -140,21 +143,26 @@ pub async fn list_offset_transactions(
 
 /// Asks one shard of transactional ids what it knows of these transactions.
 pub async fn find_outcomes(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     shard: TopicPartition,
-    transactions: Vec<internal::OpenTransaction>,
+    open: Vec<internal::OpenTransaction>,
 ) -> Result<Vec<internal::FoundOutcome>, ApiError> {
-    let call = Call::FindOutcomes(internal::FindOutcomes { shard: shard.partition.get(), transactions });
-    match ask(node, caller, Subject::Shard(&shard), call, Repeat::Safe).await? {
+    let call =
+        Call::FindOutcomes(internal::FindOutcomes { shard: shard.partition.get(), transactions: open });
+    match ask(&transactions.coordinators, caller, Subject::Shard(&shard), call, Repeat::Safe).await? {
         (Reply::FindOutcomes(answer), _) => Ok(answer.found),
         _ => Err(unexpected_reply()),
     }
 }
 
 /// A producer id that nobody uses.
-pub async fn fresh_producer_id(node: &Node, until: Instant) -> Result<ProducerId, ApiError> {
-    let within = until.saturating_duration_since(Instant::now()).min(node.config.intervals.metadata_wait);
-    let id = node.producer_ids.next(&node.controller, node.config.node_id, within).await?;
-    Ok(node.access.owners_key().map_or(id, |key| crate::access::owned(&key, None, id)))
+pub async fn fresh_producer_id(transactions: &Transactions, until: Instant) -> Result<ProducerId, ApiError> {
+    let within =
+        until.saturating_duration_since(Instant::now()).min(transactions.config.intervals.metadata_wait);
+    let id = transactions
+        .producer_ids
+        .next(&transactions.local.controller, transactions.config.node_id, within)
+        .await?;
+    Ok(transactions.access.owners_key().map_or(id, |key| crate::access::owned(&key, None, id)))
 }

@@ -1,8 +1,8 @@
 //! InitProducer with a transactional id.
 
 use super::{call, check, shards};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::transaction::Transactions;
 use thalweg_core::ProducerId;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
@@ -10,7 +10,7 @@ use thalweg_proto::{ApiError, v1};
 /// Serves one call. The coordinator answers when the transaction that the id's last producer left open is
 /// aborted.
 pub async fn init_producer(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     request: v1::InitProducerRequest,
 ) -> Result<v1::InitProducerResponse, ApiError> {
@@ -23,8 +23,8 @@ pub async fn init_producer(
         return Err(ApiError::invalid("transaction_timeout_ms", message));
     }
     let until = caller.until();
-    shards::create_topic(node, until).await?;
-    let fresh_producer_id = call::fresh_producer_id(node, until).await?.get();
+    shards::create_topic(transactions, until).await?;
+    let fresh_producer_id = call::fresh_producer_id(transactions, until).await?.get();
     let call = internal::InitTransactionalProducer { request: Some(request), fresh_producer_id };
-    call::init_producer(node, caller, &id, call).await
+    call::init_producer(transactions, caller, &id, call).await
 }

@@ -2,8 +2,8 @@
 
 use super::markers::MARKERS_A_TURN;
 use super::{call, markers};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::transaction::Transactions;
 use std::collections::BTreeMap;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId};
@@ -34,12 +34,12 @@ pub type EarlyMarkers = Vec<(Write, MarkerHold)>;
 /// Errors: `CONCURRENT_TRANSACTIONS` if the previous transaction is not complete at the caller's deadline;
 /// `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT` or `TRANSACTION_ABORTED` if the transaction has ended.
 pub async fn join(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
 ) -> Result<EarlyMarkers, ApiError> {
-    let image = node.engine.metadata.snapshot();
+    let image = transactions.engine.metadata.snapshot();
     let metadata_version = image.version().get();
     let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
@@ -48,7 +48,7 @@ pub async fn join(
     }
     let topic = |(topic, partitions): (&str, Vec<i32>)| {
         // The records go to the replica, which may be of an earlier topic than the metadata has.
-        let replica = partitions.first().and_then(|first| node.engine.led_here(topic, *first).ok());
+        let replica = partitions.first().and_then(|first| transactions.engine.led_here(topic, *first).ok());
         let id =
             replica.map(|replica| replica.topic_id()).or_else(|| image.topic(topic).map(|topic| topic.id));
         let topic_id = id.map(|id| id.0.to_vec().into()).unwrap_or_default();
@@ -63,9 +63,9 @@ pub async fn join(
     };
     drop(image);
     let mut written = Vec::new();
-    let previous = call::join(node, caller, &transaction.id, request).await?;
-    if node.access.is_on() {
-        node.transactional_producers.confirm(transaction);
+    let previous = call::join(transactions, caller, &transaction.id, request).await?;
+    if transactions.access.is_on() {
+        transactions.producers.confirm(transaction);
     }
     if let Some(previous) = previous {
         for (index, (topic, partition)) in partitions.into_iter().enumerate() {
@@ -74,7 +74,7 @@ pub async fn join(
             }
             // The coordinator writes this marker too. If it cannot be written here, the partition refuses the
             // records.
-            match markers::write_early(node, topic, partition, &previous) {
+            match markers::write_early(transactions, topic, partition, &previous) {
                 Ok(write) => written.push(write),
                 Err(error) => {
                     tracing::debug!(%topic, partition, %error, "the previous transaction's end could not be written");
@@ -93,7 +93,7 @@ pub fn is_ended(error: &ApiError) -> bool {
 /// The reason why a partition refused a batch of the transaction with `error`. If the transaction has ended,
 /// the partition only knows that the epoch is old. The coordinator knows why the transaction has ended.
 pub async fn explain(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     transaction: &Transaction,
     partition: (&str, i32),
@@ -102,5 +102,5 @@ pub async fn explain(
     if !is_ended(&error) {
         return error;
     }
-    join(node, caller, transaction, [partition]).await.err().unwrap_or(error)
+    join(transactions, caller, transaction, [partition]).await.err().unwrap_or(error)
 }

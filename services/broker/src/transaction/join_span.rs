@@ -1,6 +1,6 @@
 //! The span `join TOPIC` of a traced write: the time until its partition has joined the transaction.
 
-use crate::node::Node;
+use crate::transaction::Transactions;
 use opentelemetry::KeyValue;
 use opentelemetry::global::BoxedSpan;
 use opentelemetry::trace::{Span, SpanBuilder, SpanContext, Status};
@@ -13,13 +13,18 @@ pub struct JoinSpan(BoxedSpan);
 
 impl JoinSpan {
     /// Starts the span. `caller` is the trace context of the write. `None` if the write is not traced.
-    pub fn begin(node: &Node, caller: Option<&SpanContext>, topic: &str, partition: i32) -> Option<JoinSpan> {
+    pub fn begin(
+        transactions: &Transactions,
+        caller: Option<&SpanContext>,
+        topic: &str,
+        partition: i32,
+    ) -> Option<JoinSpan> {
         let parent = remote(caller?.clone());
         let builder = SpanBuilder::from_name(format!("join {topic}"));
-        let mut span = node.engine.replicas.tracing().start(builder, &parent)?;
+        let mut span = transactions.engine.replicas.tracing().start(builder, &parent)?;
         span.set_attributes(messaging("join", topic));
         span.set_attribute(partition_id(PartitionId(partition)));
-        span.set_attribute(KeyValue::new("thalweg.broker.id", i64::from(node.config.node_id.get())));
+        span.set_attribute(KeyValue::new("thalweg.broker.id", i64::from(transactions.config.node_id.get())));
         Some(JoinSpan(span))
     }
 

@@ -2,9 +2,10 @@
 
 use super::{call, check, shards};
 use crate::byte_budget::Charge;
+use crate::caller::Caller;
 use crate::coordinator::for_each::for_each;
-use crate::coordinator::{Caller, all_shards, unexpected_reply};
-use crate::node::Node;
+use crate::coordinator::{all_shards, unexpected_reply};
+use crate::transaction::Transactions;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_proto::internal::v1 as internal;
@@ -20,7 +21,7 @@ const MAX_LISTED: usize = 10_000;
 /// Serves ListTransactions. Without `allow_partial`, the page has the ids of all coordinators, or the call
 /// fails. Keep the charge as long as the answer.
 pub async fn list(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     mut request: v1::ListTransactionsRequest,
 ) -> Result<(v1::ListTransactionsResponse, Charge), ApiError> {
@@ -34,9 +35,9 @@ pub async fn list(
     if !request.page_token.is_empty() {
         check::transactional_id(&request.page_token, "page_token")?;
     }
-    if !shards::has_topic(node) {
+    if !shards::has_topic(transactions) {
         // No transactional id was used yet.
-        return Ok((v1::ListTransactionsResponse::default(), node.answers.charge(0)));
+        return Ok((v1::ListTransactionsResponse::default(), transactions.answers.charge(0)));
     }
     loop {
         let call = |shards| {
@@ -46,7 +47,14 @@ pub async fn list(
             Reply::ListTransactions(answer) => Ok(vec![answer.transactions]),
             _ => Err(unexpected_reply()),
         };
-        let listed = all_shards::list(node, caller, TRANSACTIONS_TOPIC, request.allow_partial, call, reply);
+        let listed = all_shards::list(
+            &transactions.coordinators,
+            caller,
+            TRANSACTIONS_TOPIC,
+            request.allow_partial,
+            call,
+            reply,
+        );
         let (replies, missing_shards, charge) = listed.await?;
         let (mut transactions, end) = merge(replies, &request.page_token)?;
         // The token is an id, so it must be one that the caller may see.
@@ -88,19 +96,20 @@ fn merge(
 /// Serves DescribeTransactions. If the request names exactly one id, its error is the error of the call. Keep
 /// the charge as long as the answer.
 pub async fn describe(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     request: v1::DescribeTransactionsRequest,
 ) -> Result<(v1::DescribeTransactionsResponse, Charge), ApiError> {
     const FIELD: &str = "transactional_ids";
-    let describe =
-        |id: String| async move { call::describe(node, caller, &check::transactional_id(&id, FIELD)?).await };
+    let describe = |id: String| async move {
+        call::describe(transactions, caller, &check::transactional_id(&id, FIELD)?).await
+    };
     let failed = |id, error: &ApiError| v1::TransactionDescription {
         transactional_id: id,
         error: Some(error.to_proto()),
         ..Default::default()
     };
-    let described = for_each(node, FIELD, request.transactional_ids, describe, failed);
+    let described = for_each(&transactions.coordinators, FIELD, request.transactional_ids, describe, failed);
     let (transactions, charge) = described.await?;
     Ok((v1::DescribeTransactionsResponse { transactions }, charge))
 }

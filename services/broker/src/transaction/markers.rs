@@ -12,8 +12,8 @@
 
 use super::{call, check};
 use crate::acks::{timed_out, wait_for_acks};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub const MARKERS_A_TURN: usize = 100;
 
 /// Serves one call. `deadline` is the time by which the answer must be sent, if the call has a deadline.
 pub async fn write(
-    node: &Node,
+    transactions: &Transactions,
     request: internal::WriteMarkersRequest,
     deadline: Option<Instant>,
 ) -> Result<internal::WriteMarkersResponse, ApiError> {
@@ -66,7 +66,7 @@ pub async fn write(
                         shards.entry(*partition).or_default().add(at, &marker);
                         Ok(None)
                     }
-                    Ok(end) => append(node, &topic.topic, *partition, end, append_marker)
+                    Ok(end) => append(transactions, &topic.topic, *partition, end, append_marker)
                         .map(|write| Some((end.outcome, write))),
                 };
                 let appended = appended.map(|write| write.map(|(outcome, write)| (at, outcome, write)));
@@ -79,13 +79,13 @@ pub async fn write(
     }
 
     let (unsettled, ended) = tokio::join!(
-        wait(node, &writes, until),
-        join_all(shards.into_iter().map(|(shard, of)| end_offsets(node, shard, of, until)))
+        wait(transactions, &writes, until),
+        join_all(shards.into_iter().map(|(shard, of)| end_offsets(transactions, shard, of, until)))
     );
     for (at, outcome, write) in &writes {
         results[*at] = match write.progress(Acks::All) {
             Progress::Done => {
-                count_marker(node, *outcome, write);
+                count_marker(transactions, *outcome, write);
                 Ok(())
             }
             Progress::Waiting => Err(unsettled.clone()),
@@ -104,20 +104,23 @@ pub async fn write(
 /// Writes the marker of a producer's last transaction to a partition that this broker leads, without waiting
 /// for the replicas. Drop the hold after the append of the records that follow.
 pub fn write_early(
-    node: &Node,
+    transactions: &Transactions,
     topic: &str,
     partition: i32,
     marker: &internal::TransactionMarker,
 ) -> Result<(Write, MarkerHold), ApiError> {
     let marker = parse(marker)?;
-    let (write, hold) = append(node, topic, partition, &marker, append_marker_before_records)?;
-    count_marker(node, marker.outcome, &write);
+    let (write, hold) = append(transactions, topic, partition, &marker, append_marker_before_records)?;
+    count_marker(transactions, marker.outcome, &write);
     Ok((write, hold))
 }
 
-fn count_marker(node: &Node, outcome: Outcome, write: &Write) {
-    let count =
-        if outcome == Outcome::Commit { &node.marker_counts.commit } else { &node.marker_counts.abort };
+fn count_marker(transactions: &Transactions, outcome: Outcome, write: &Write) {
+    let count = if outcome == Outcome::Commit {
+        &transactions.marker_counts.commit
+    } else {
+        &transactions.marker_counts.abort
+    };
     count.fetch_add(u64::from(!write.duplicate), Ordering::Relaxed);
 }
 
@@ -129,21 +132,21 @@ fn parse(marker: &internal::TransactionMarker) -> Result<EndMarker, ApiError> {
 
 /// Appends a marker with `how`, if this broker leads the partition.
 fn append<T>(
-    node: &Node,
+    transactions: &Transactions,
     topic: &str,
     partition: i32,
     marker: &EndMarker,
     how: fn(&Arc<Partition>, &Role, &EndMarker, Moment) -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
-    let found = node.engine.led_here(topic, partition)?;
-    let role = found.leading().ok_or_else(|| node.engine.not_led_here(topic, partition))?;
-    let now = Moment { wall: node.engine.clock.now(), steady: node.engine.clock.steady() };
+    let found = transactions.engine.led_here(topic, partition)?;
+    let role = found.leading().ok_or_else(|| transactions.engine.not_led_here(topic, partition))?;
+    let now = Moment { wall: transactions.engine.clock.now(), steady: transactions.engine.clock.steady() };
     how(&found, &role, marker, now)
 }
 
 /// Waits until all writes are acknowledged. The writes proceed at the same time, so it takes as long as the
 /// slowest one. Returns the error for those that are not acknowledged in time.
-async fn wait(node: &Node, writes: &[(usize, Outcome, Write)], until: Instant) -> ApiError {
+async fn wait(transactions: &Transactions, writes: &[(usize, Outcome, Write)], until: Instant) -> ApiError {
     let acknowledged = async {
         for (_, _, write) in writes {
             wait_for_acks(write, Acks::All).await;
@@ -152,7 +155,7 @@ async fn wait(node: &Node, writes: &[(usize, Outcome, Write)], until: Instant) -
     tokio::select! {
         () = acknowledged => timed_out(),
         () = tokio::time::sleep_until(until) => timed_out(),
-        () = node.engine.answers_due() => errors::shutting_down(),
+        () = transactions.engine.answers_due() => errors::shutting_down(),
     }
 }
 
@@ -177,7 +180,7 @@ impl Shard {
 }
 
 async fn end_offsets(
-    node: &Node,
+    transactions: &Transactions,
     shard: i32,
     of: Shard,
     until: Instant,
@@ -186,7 +189,7 @@ async fn end_offsets(
     let ended = async {
         let topic = TopicName::new(OFFSETS_TOPIC).map_err(|error| errors::internal("no shard", error))?;
         let at = TopicPartition::new(topic, PartitionId(shard));
-        call::end_offset_transactions(node, &Caller::of_broker(until), &at, markers).await
+        call::end_offset_transactions(transactions, &Caller::of_broker(until), &at, markers).await
     };
     match ended.await {
         Ok(results) => places.into_iter().zip(results).collect(),

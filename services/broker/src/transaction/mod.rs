@@ -17,12 +17,14 @@ pub mod join_span;
 pub mod list;
 pub mod marker_counts;
 pub mod markers;
-pub mod offsets;
 mod open;
 pub mod outcomes;
 pub mod partition;
+mod parts;
 pub mod producers;
 pub mod resolve;
 mod shards;
+
+pub use parts::Transactions;
 
 pub use call::{abort, end};

@@ -3,8 +3,9 @@
 //! in its groups.
 
 use super::{call, check, partition, shards};
-use crate::coordinator::{Caller, unexpected_reply};
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::coordinator::unexpected_reply;
+use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
@@ -32,12 +33,12 @@ enum Place {
 }
 
 /// The open transactions. Also returns an error if some groups could not be asked.
-pub(super) async fn list(node: &Node, caller: &Caller) -> (Vec<Open>, Option<ApiError>) {
+pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<Open>, Option<ApiError>) {
     let (mut open, mut groups) = (Vec::new(), Vec::new());
-    if node.engine.metadata.image().feature_level() < TRANSACTIONS_LEVEL {
+    if transactions.engine.metadata.image().feature_level() < TRANSACTIONS_LEVEL {
         return (open, None);
     }
-    for led in node.engine.replicas.led_partitions() {
+    for led in transactions.engine.replicas.led_partitions() {
         let (at, log) = (led.topic_partition(), led.log());
         if at.topic.as_str() == OFFSETS_TOPIC {
             groups.push(at.clone());
@@ -53,7 +54,8 @@ pub(super) async fn list(node: &Node, caller: &Caller) -> (Vec<Open>, Option<Api
     }
     let mut failed = None;
     let listed =
-        join_all(groups.iter().map(|shard| call::list_offset_transactions(node, caller, shard))).await;
+        join_all(groups.iter().map(|shard| call::list_offset_transactions(transactions, caller, shard)))
+            .await;
     for (at, markers) in groups.iter().zip(listed) {
         let markers = markers.map_err(|error| failed = Some(error)).unwrap_or_default();
         open.extend(markers.iter().filter_map(|marker| {
@@ -70,7 +72,7 @@ pub(super) async fn list(node: &Node, caller: &Caller) -> (Vec<Open>, Option<Api
 /// What the coordinators know of at most [`MAX_ASKED`] transactions, one entry for each. Also returns an error if
 /// some shards did not answer. Without an error, nobody knows the transactions that have no entry.
 pub(super) async fn ask<'a>(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     open: impl Iterator<Item = (ProducerIdentity, &'a TopicPartition)>,
 ) -> (Vec<Option<internal::FoundOutcome>>, Option<ApiError>) {
@@ -80,10 +82,10 @@ pub(super) async fn ask<'a>(
         producer_id: who.id.get(),
         producer_epoch: who.epoch.get().into(),
     };
-    let transactions: Vec<_> = open.map(message).collect();
-    let ask_shard = |shard| call::find_outcomes(node, caller, shard, transactions.clone());
-    let (mut known, mut failed) = (vec![None; transactions.len()], None);
-    for answer in join_all(shards::all(node).into_iter().map(ask_shard)).await {
+    let asked: Vec<_> = open.map(message).collect();
+    let ask_shard = |shard| call::find_outcomes(transactions, caller, shard, asked.clone());
+    let (mut known, mut failed) = (vec![None; asked.len()], None);
+    for answer in join_all(shards::all(transactions).into_iter().map(ask_shard)).await {
         for found in answer.map_err(|error| failed = Some(error)).unwrap_or_default() {
             if let Some(slot) = known.get_mut(found.index as usize) {
                 *slot = Some(found);
@@ -94,12 +96,17 @@ pub(super) async fn ask<'a>(
 }
 
 /// Ends a transaction in one partition. Returns when that is durable.
-pub(super) async fn end(node: &Node, caller: &Caller, open: &Open, outcome: Outcome) -> Result<(), ApiError> {
+pub(super) async fn end(
+    transactions: &Transactions,
+    caller: &Caller,
+    open: &Open,
+    outcome: Outcome,
+) -> Result<(), ApiError> {
     let Open { who, at, place } = open;
     match *place {
         Place::Records { first_offset } => {
             let at = (at.topic.as_str(), at.partition.get());
-            partition::end(node, at, who.id, first_offset, outcome, caller.until()).await
+            partition::end(transactions, at, who.id, first_offset, outcome, caller.until()).await
         }
         Place::Offsets { coordinator_epoch } => {
             let marker = internal::TransactionMarker {
@@ -109,7 +116,7 @@ pub(super) async fn end(node: &Node, caller: &Caller, open: &Open, outcome: Outc
                 coordinator_epoch,
                 topics: Vec::new(),
             };
-            let mut results = call::end_offset_transactions(node, caller, at, vec![marker]).await?;
+            let mut results = call::end_offset_transactions(transactions, caller, at, vec![marker]).await?;
             results.pop().unwrap_or_else(|| Err(unexpected_reply()))
         }
     }

@@ -13,8 +13,8 @@
 use super::check;
 use super::join::{Transaction, join};
 use super::open::{self, MAX_ASKED, Open};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,21 +33,21 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_REPORTED: usize = 100;
 
 /// Looks at the open transactions again and again, until the shutdown.
-pub async fn watch(node: Arc<Node>) {
+pub async fn watch(transactions: Arc<Transactions>) {
     let work = async {
         let mut before = BTreeSet::new();
         loop {
-            tokio::time::sleep(node.config.intervals.transaction_check).await;
-            let (open, failed) = open::list(&node, &step()).await;
+            tokio::time::sleep(transactions.config.intervals.transaction_check).await;
+            let (open, failed) = open::list(&transactions, &step()).await;
             let open: BTreeSet<Open> = open.into_iter().collect();
             let old: Vec<&Open> = open.intersection(&before).collect();
-            settle(&node, &old, failed.is_none()).await;
+            settle(&transactions, &old, failed.is_none()).await;
             before = open;
         }
     };
     tokio::select! {
         () = work => {}
-        () = node.engine.shutdown.triggered() => {}
+        () = transactions.engine.shutdown.triggered() => {}
     }
 }
 
@@ -56,16 +56,16 @@ fn step() -> Caller {
 }
 
 /// Asks about the transactions, and acts on the answers. `are_all` is false if others may be open too.
-async fn settle(node: &Node, open: &[&Open], are_all: bool) {
+async fn settle(transactions: &Transactions, open: &[&Open], are_all: bool) {
     let mut unknown: BTreeMap<ProducerIdentity, Vec<&TopicPartition>> = BTreeMap::new();
     let mut unanswered = BTreeSet::new();
     for part in open.chunks(MAX_ASKED) {
         let asked = part.iter().map(|open| (open.who, &open.at)).collect::<Vec<_>>();
-        let (known, failed) = open::ask(node, &step(), asked.into_iter()).await;
+        let (known, failed) = open::ask(transactions, &step(), asked.into_iter()).await;
         let mut steps = Vec::new();
         for (open, found) in part.iter().zip(known) {
             match found {
-                Some(found) => steps.push(apply(node, open, found)),
+                Some(found) => steps.push(apply(transactions, open, found)),
                 None if failed.is_some() => _ = unanswered.insert(subject(open.who)),
                 None => unknown.entry(open.who).or_default().push(&open.at),
             }
@@ -76,26 +76,33 @@ async fn settle(node: &Node, open: &[&Open], are_all: bool) {
     }
     let mut stays = unanswered;
     for (who, partitions) in unknown.into_iter().take(MAX_REPORTED) {
-        report(node, who, &partitions);
+        report(transactions, who, &partitions);
         stays.insert(subject(who));
     }
     if are_all {
-        node.engine.problems.clear_except(ProblemKind::UnknownOutcome, |subject| stays.contains(subject));
+        transactions
+            .engine
+            .problems
+            .clear_except(ProblemKind::UnknownOutcome, |subject| stays.contains(subject));
     }
 }
 
 /// Acts on what a coordinator knows of a transaction.
-async fn apply(node: &Node, open: &Open, found: internal::FoundOutcome) -> Result<(), ApiError> {
+async fn apply(
+    transactions: &Transactions,
+    open: &Open,
+    found: internal::FoundOutcome,
+) -> Result<(), ApiError> {
     let Open { who, at, .. } = open;
     if let Ok(outcome) = check::outcome(found.outcome)
         && !(planted(Bug::LostMarkerStays) || planted(Bug::NextMarkerDecides))
     {
-        open::end(node, &step(), open, outcome).await?;
+        open::end(transactions, &step(), open, outcome).await?;
         tracing::info!(id = found.transactional_id, producer = %who, partition = %at, ?outcome, "wrote a missing marker");
     } else if found.must_join && !planted(Bug::WriteWithoutJoining) {
         let id = check::transactional_id(&found.transactional_id, "transactional_id")?;
         let transaction = Transaction { id, producer_id: who.id, producer_epoch: who.epoch };
-        join(node, &step(), &transaction, [(at.topic.as_str(), at.partition.get())]).await?;
+        join(transactions, &step(), &transaction, [(at.topic.as_str(), at.partition.get())]).await?;
     }
     Ok(())
 }
@@ -105,7 +112,7 @@ pub(super) fn subject(who: ProducerIdentity) -> String {
     who.to_string()
 }
 
-fn report(node: &Node, who: ProducerIdentity, partitions: &[&TopicPartition]) {
+fn report(transactions: &Transactions, who: ProducerIdentity, partitions: &[&TopicPartition]) {
     let mut named = partitions.iter().take(3).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if partitions.len() > 3 {
         named += &format!(" and {} more partitions", partitions.len() - 3);
@@ -119,5 +126,5 @@ fn report(node: &Node, who: ProducerIdentity, partitions: &[&TopicPartition]) {
          (docs/runbooks/hanging-transactions.md)",
         who.id, who.epoch
     );
-    node.engine.problems.set(ProblemKind::UnknownOutcome, &subject(who), message, remedy);
+    transactions.engine.problems.set(ProblemKind::UnknownOutcome, &subject(who), message, remedy);
 }

@@ -3,8 +3,8 @@
 
 use super::check;
 use crate::acks::{timed_out, wait_for_acks};
-use crate::node::Node;
 use crate::read::check_routing;
+use crate::transaction::Transactions;
 use thalweg_core::transaction::Outcome;
 use thalweg_core::{Moment, Offset, ProducerId};
 use thalweg_partition::append::{Acks, Progress};
@@ -22,7 +22,7 @@ const MAX_PRODUCERS_IN_ALL: usize = 100_000;
 
 /// Serves DescribeProducers for partitions that this broker leads.
 pub fn describe_producers(
-    node: &Node,
+    transactions: &Transactions,
     request: v1::DescribeProducersRequest,
 ) -> Result<v1::DescribeProducersResponse, ApiError> {
     if !(1..=MAX_PARTITIONS).contains(&request.partitions.len()) {
@@ -32,7 +32,7 @@ pub fn describe_producers(
     let is_single = request.partitions.len() == 1;
     let mut left = MAX_PRODUCERS_IN_ALL;
     let describe = |wanted: v1::ProducersPartition| {
-        let described = node.engine.led_here(&wanted.topic, wanted.partition).and_then(|partition| {
+        let described = transactions.engine.led_here(&wanted.topic, wanted.partition).and_then(|partition| {
             if left == 0 && wanted.from_producer_id.is_none() {
                 let message =
                     format!("the answer has {MAX_PRODUCERS_IN_ALL} producers already; name fewer partitions");
@@ -72,30 +72,34 @@ fn to_proto(producer: ProducerSummary) -> v1::ProducerState {
 
 /// Aborts a transaction in a partition that this broker leads, without its coordinator. Returns when all
 /// replicas in the ISR know it.
-pub async fn abort(node: &Node, wanted: &v1::PartitionTransaction, until: Instant) -> Result<(), ApiError> {
+pub async fn abort(
+    transactions: &Transactions,
+    wanted: &v1::PartitionTransaction,
+    until: Instant,
+) -> Result<(), ApiError> {
     let (producer_id, _) = check::producer(wanted.producer_id, 0)?;
     let at = (wanted.topic.as_str(), wanted.partition);
-    end(node, at, producer_id, Offset(wanted.first_offset), Outcome::Abort, until).await
+    end(transactions, at, producer_id, Offset(wanted.first_offset), Outcome::Abort, until).await
 }
 
 /// Ends the transaction that a producer has had open since `first_offset` in a partition that this broker leads.
 /// Returns when all replicas in the ISR know it.
 pub(super) async fn end(
-    node: &Node,
+    transactions: &Transactions,
     (topic, number): (&str, i32),
     producer_id: ProducerId,
     first_offset: Offset,
     outcome: Outcome,
     until: Instant,
 ) -> Result<(), ApiError> {
-    let partition = node.engine.led_here(topic, number)?;
-    let role = partition.leading().ok_or_else(|| node.engine.not_led_here(topic, number))?.clone();
-    let now = Moment { wall: node.engine.clock.now(), steady: node.engine.clock.steady() };
+    let partition = transactions.engine.led_here(topic, number)?;
+    let role = partition.leading().ok_or_else(|| transactions.engine.not_led_here(topic, number))?.clone();
+    let now = Moment { wall: transactions.engine.clock.now(), steady: transactions.engine.clock.steady() };
     let write = end_open(&partition, &role, producer_id, first_offset, outcome, now)?;
     let unsettled = tokio::select! {
         () = wait_for_acks(&write, Acks::All) => timed_out(),
         () = tokio::time::sleep_until(until) => timed_out(),
-        () = node.engine.answers_due() => errors::shutting_down(),
+        () = transactions.engine.answers_due() => errors::shutting_down(),
     };
     match write.progress(Acks::All) {
         Progress::Done => Ok(()),

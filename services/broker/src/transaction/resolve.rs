@@ -1,8 +1,8 @@
 //! ResolveTransaction: an operator decides about a transaction whose outcome no coordinator knows.
 
 use super::{check, open, outcomes, shards};
-use crate::coordinator::Caller;
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::transaction::{Outcome, ProducerIdentity};
@@ -14,23 +14,27 @@ use thalweg_proto::{ApiError, v1};
 /// Ends the transaction on all brokers that are alive. After an error it may have ended on some, and the call can
 /// be repeated.
 pub async fn everywhere(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     request: v1::ResolveTransactionRequest,
 ) -> Result<v1::ResolveTransactionResponse, ApiError> {
     let (who, outcome) = parse(request)?;
-    check_unknown(node, caller, who, outcome).await?;
-    let is_other = |id: &BrokerId| *id != node.config.node_id;
-    let image = node.engine.metadata.snapshot();
+    check_unknown(transactions, caller, who, outcome).await?;
+    let is_other = |id: &BrokerId| *id != transactions.config.node_id;
+    let image = transactions.engine.metadata.snapshot();
     let others = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).filter(is_other);
     let ask = |id| async move {
         let call = |channel, request| async move {
             TransactionServiceClient::new(channel).resolve_transaction(request).await
         };
-        node.peers.call(id, caller.until(), request, call).await.map_err(|failure| failure.into_error())
+        transactions
+            .peers
+            .call(id, caller.until(), request, call)
+            .await
+            .map_err(|failure| failure.into_error())
     };
     let asked: Vec<_> = others.map(ask).collect();
-    let (own, answers) = tokio::join!(here(node, caller, request), join_all(asked));
+    let (own, answers) = tokio::join!(here(transactions, caller, request), join_all(asked));
     let mut ended = Vec::new();
     for answer in answers.into_iter().chain([own]) {
         for topic in answer?.partitions {
@@ -42,19 +46,19 @@ pub async fn everywhere(
 
 /// Ends the transaction in the partitions that this broker leads.
 pub async fn here(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     request: v1::ResolveTransactionRequest,
 ) -> Result<v1::ResolveTransactionResponse, ApiError> {
     let (who, outcome) = parse(request)?;
-    let (mut found, failed) = open::list(node, caller).await;
+    let (mut found, failed) = open::list(transactions, caller).await;
     if let Some(error) = failed {
         return Err(error);
     }
     found.retain(|open| open.who == who);
-    let ends: Vec<_> = found.iter().map(|open| open::end(node, caller, open, outcome)).collect();
+    let ends: Vec<_> = found.iter().map(|open| open::end(transactions, caller, open, outcome)).collect();
     join_all(ends).await.into_iter().collect::<Result<(), _>>()?;
-    node.engine.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
+    transactions.engine.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
     Ok(response(found.iter().map(|open| (open.at.topic.to_string(), open.at.partition.get())).collect()))
 }
 
@@ -65,14 +69,14 @@ fn parse(request: v1::ResolveTransactionRequest) -> Result<(ProducerIdentity, Ou
 
 /// Checks that no coordinator contradicts the outcome, now or later.
 async fn check_unknown(
-    node: &Node,
+    transactions: &Transactions,
     caller: &Caller,
     who: ProducerIdentity,
     outcome: Outcome,
 ) -> Result<(), ApiError> {
-    let Some(shard) = shards::all(node).into_iter().next() else { return Ok(()) };
+    let Some(shard) = shards::all(transactions).into_iter().next() else { return Ok(()) };
     let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
-    let (mut known, failed) = open::ask(node, caller, [(who, &nowhere)].into_iter()).await;
+    let (mut known, failed) = open::ask(transactions, caller, [(who, &nowhere)].into_iter()).await;
     let Some(found) = known.pop().flatten() else { return failed.map_or(Ok(()), Err) };
     let id = &found.transactional_id;
     let message = match check::outcome(found.outcome) {

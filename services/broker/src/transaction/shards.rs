@@ -1,7 +1,7 @@
 //! The topic `__transaction_state`. Its partitions are the shards of transactional ids. The topic does not
 //! exist before the first transactional id is used.
 
-use crate::node::Node;
+use crate::transaction::Transactions;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
@@ -9,13 +9,13 @@ use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
 /// Whether this broker's metadata has the topic.
-pub fn has_topic(node: &Node) -> bool {
-    node.engine.metadata.image().topic(TRANSACTIONS_TOPIC).is_some()
+pub fn has_topic(transactions: &Transactions) -> bool {
+    transactions.engine.metadata.image().topic(TRANSACTIONS_TOPIC).is_some()
 }
 
 /// All shards. None before the topic exists.
-pub fn all(node: &Node) -> Vec<TopicPartition> {
-    let image = node.engine.metadata.image();
+pub fn all(transactions: &Transactions) -> Vec<TopicPartition> {
+    let image = transactions.engine.metadata.image();
     let Some(topic) = image.topic(TRANSACTIONS_TOPIC) else { return Vec::new() };
     (0..)
         .zip(topic.partitions.iter())
@@ -26,18 +26,18 @@ pub fn all(node: &Node) -> Vec<TopicPartition> {
 /// Checks that transactional ids can exist, for a call that does not create one.
 ///
 /// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `COORDINATOR_NOT_AVAILABLE`, `UNKNOWN_TRANSACTIONAL_ID`.
-pub async fn check_topic(node: &Node) -> Result<(), ApiError> {
-    if has_topic(node) {
+pub async fn check_topic(transactions: &Transactions) -> Result<(), ApiError> {
+    if has_topic(transactions) {
         return Ok(());
     }
-    check_level(node)?;
+    check_level(transactions)?;
     // The id may have been created through another broker a moment ago.
-    node.wait_for_current_metadata().await;
-    if has_topic(node) {
+    transactions.local.wait_for_current_metadata().await;
+    if has_topic(transactions) {
         return Ok(());
     }
     // After a loss of the metadata, the controllers restore the topic from what the brokers have set aside.
-    let set_aside = node.engine.replicas.logs().set_aside();
+    let set_aside = transactions.engine.replicas.logs().set_aside();
     if set_aside.iter().any(|log| log.partition.topic.as_str() == TRANSACTIONS_TOPIC) {
         let message = "the states of transactions are set aside and not restored yet; retry";
         return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
@@ -50,14 +50,14 @@ pub async fn check_topic(node: &Node) -> Result<(), ApiError> {
 /// Creates the topic if it does not exist, and waits until this broker knows it.
 ///
 /// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `COORDINATOR_NOT_AVAILABLE`, and those of the controllers.
-pub async fn create_topic(node: &Node, until: Instant) -> Result<(), ApiError> {
-    check_level(node)?;
-    if has_topic(node) {
+pub async fn create_topic(transactions: &Transactions, until: Instant) -> Result<(), ApiError> {
+    check_level(transactions)?;
+    if has_topic(transactions) {
         return Ok(());
     }
     let within = until.saturating_duration_since(Instant::now());
-    let version = node.controller.create_transactions_topic(within).await?;
-    let mut versions = node.engine.metadata.watch();
+    let version = transactions.local.controller.create_transactions_topic(within).await?;
+    let mut versions = transactions.engine.metadata.watch();
     let created = versions.wait_for(|here| *here >= version);
     if tokio::time::timeout_at(until, created).await.is_err() {
         let message = "this broker does not know the new topic for transactions yet; retry";
@@ -66,8 +66,8 @@ pub async fn create_topic(node: &Node, until: Instant) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn check_level(node: &Node) -> Result<(), ApiError> {
-    let level = node.engine.metadata.image().feature_level();
+fn check_level(transactions: &Transactions) -> Result<(), ApiError> {
+    let level = transactions.engine.metadata.image().feature_level();
     if level >= TRANSACTIONS_LEVEL {
         return Ok(());
     }

@@ -2,14 +2,14 @@
 
 use super::{PollLimits, Polling, ReadResult, partition_error};
 use crate::byte_budget::Charge;
-use crate::coordinator::Caller;
-use crate::coordinator::call::COORDINATOR_WAIT;
+use crate::caller::COORDINATOR_WAIT;
+use crate::caller::Caller;
 use crate::forward::{self, skipped_records};
+use crate::group::Groups;
 use crate::group::check;
 use crate::group::cursor::{NO_OFFSET, UNRESOLVED};
 use crate::group::options::{Reset, millis};
 use crate::group::start_offsets::{self, LEADER_TIMEOUT, NamedPartition};
-use crate::node::Node;
 use crate::read::decode;
 use crate::read::fetch::MAX_PARTITIONS;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Polling<'_> {
     /// Reads until there is data or a change of the assignment, or the time is over.
     pub(super) async fn read(&mut self, wanted: &PollLimits) -> Result<ReadResult, ApiError> {
         let (partitions, unresolved) = (Vec::new(), Vec::new());
-        let mut found = ReadResult { partitions, unresolved, charge: self.node.answers.charge(0) };
+        let mut found = ReadResult { partitions, unresolved, charge: self.groups.answers.charge(0) };
         // First read what is there. A busy member needs no held heartbeat.
         let mut waits = false;
         loop {
@@ -78,7 +78,7 @@ impl Polling<'_> {
     /// Finds the start offsets of new partitions. If that fails for a partition, the next poll tries again.
     async fn resolve(&mut self, wanted: &PollLimits, found: &mut ReadResult) -> Result<(), ApiError> {
         found.unresolved.clear();
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let open =
             self.cursor.partitions.iter().filter(|(_, state)| state.next == UNRESOLVED && !state.is_revoking);
         let named: Vec<NamedPartition> =
@@ -88,8 +88,8 @@ impl Polling<'_> {
         }
         let query = self.start_query();
         let find = |caller: Caller| {
-            let (node, query, named) = (self.node, &query, named.clone());
-            async move { start_offsets::find(node, &caller, query, named).await }
+            let (groups, query, named) = (self.groups, &query, named.clone());
+            async move { start_offsets::find(groups, &caller, query, named).await }
         };
         // The coordinator holds the call while offsets are part of an open transaction. Other partitions
         // should not wait for that.
@@ -125,7 +125,7 @@ impl Polling<'_> {
         if self.caller.access.is_over_read_quota() {
             return None;
         }
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let readable =
             self.cursor.partitions.iter().filter(|(_, state)| state.next >= 0 && !state.is_revoking);
         let mut partitions: Vec<_> = readable
@@ -164,14 +164,14 @@ impl Polling<'_> {
     }
 
     async fn fetch(&self, request: v1::FetchRequest) -> Result<(v1::FetchResponse, Charge), ApiError> {
-        fetch(self.node, self.caller, request).await
+        fetch(self.groups, self.caller, request).await
     }
 
     /// Waits for data, and sends heartbeats meanwhile.
     async fn wait(&self, request: Option<v1::FetchRequest>, wanted: &PollLimits) -> Result<Waited, ApiError> {
         let fetching = async {
             match request {
-                Some(request) => fetch(self.node, self.caller, request).await,
+                Some(request) => fetch(self.groups, self.caller, request).await,
                 None => std::future::pending().await,
             }
         };
@@ -181,7 +181,7 @@ impl Polling<'_> {
             biased;
             // Check this first. When the broker stops, a fetch returns at once without data, and the loop
             // would repeat it again and again.
-            () = self.node.engine.shutdown.triggered() => Err(thalweg_partition::errors::shutting_down()),
+            () = self.groups.engine.shutdown.triggered() => Err(thalweg_partition::errors::shutting_down()),
             fetched = &mut fetching => Ok(Waited::Fetched(fetched)),
             changed = self.hold_heartbeats(wanted.until) => changed.map(Waited::Changed),
             () = &mut end => Ok(Waited::TimeIsOver),
@@ -225,7 +225,7 @@ impl Polling<'_> {
     ) -> Result<bool, ApiError> {
         let (response, charge) = fetched;
         found.charge.grow(charge.bytes());
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let (mut records, mut bytes) = (wanted.records, wanted.bytes);
         let mut out_of_range: Vec<NamedPartition> = Vec::new();
         let mut has_new_position = false;
@@ -272,7 +272,7 @@ impl Polling<'_> {
                     until: None,
                     max_bytes: bytes,
                     max_records: records,
-                    max_inflated_bytes: self.node.config.limits.max_inflated_bytes,
+                    max_inflated_bytes: self.groups.config.limits.max_inflated_bytes,
                 };
                 let decoded = match decode::decode(&batches, terms, &mut scratch) {
                     Ok(decoded) => decoded,
@@ -307,7 +307,7 @@ impl Polling<'_> {
             self.cursor.rotation = self.cursor.rotation.wrapping_add(1);
             found.partitions.push(data);
         }
-        let starts = start_offsets::reset(self.node, self.caller, &self.start_query(), &out_of_range).await;
+        let starts = start_offsets::reset(self.groups, self.caller, &self.start_query(), &out_of_range).await;
         for ((at, topic), next) in out_of_range.iter().zip(starts) {
             match (next, self.cursor.partitions.get_mut(at)) {
                 (Ok(Some(next)), Some(state)) => {
@@ -337,7 +337,7 @@ impl Format {
 }
 
 async fn fetch(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::FetchRequest,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
@@ -349,12 +349,12 @@ async fn fetch(
     let deadline = caller.deadline.unwrap_or_else(|| {
         Instant::now() + Duration::from_millis(request.max_wait_ms().into()) + COORDINATOR_WAIT
     });
-    match forward::fetch::fetch(node, request, Some(deadline)).await {
+    match forward::fetch::fetch(&groups.forwarder, request, Some(deadline)).await {
         // If the request has a single partition, its error is the error of the call.
         Err(error) if error.code != ErrorCode::Throttled && single.is_some() => {
             let (topic, partition) = single.unwrap_or_default();
             let data = crate::read::partition_error(topic, partition, 0, &error);
-            Ok((v1::FetchResponse { partitions: vec![data] }, node.answers.charge(0)))
+            Ok((v1::FetchResponse { partitions: vec![data] }, groups.answers.charge(0)))
         }
         outcome => outcome,
     }

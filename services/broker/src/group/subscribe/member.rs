@@ -10,11 +10,11 @@ use super::CheckedStart;
 use super::commits::CommitQueue;
 use super::partitions::MemberPartitions;
 use super::progress::Progress;
-use crate::coordinator::Caller;
+use crate::caller::Caller;
 use crate::forward::relay::{Relay, Skips};
+use crate::group::Groups;
 use crate::group::options::Options;
 use crate::group::start_offsets::{NamedPartition, Start};
-use crate::node::Node;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -67,7 +67,7 @@ struct Revocation {
 
 /// The member of one stream.
 pub struct StreamMember {
-    node: Arc<Node>,
+    groups: Arc<Groups>,
     caller: Caller,
     options: Options,
     began: Instant,
@@ -105,7 +105,7 @@ pub struct StreamMember {
 impl StreamMember {
     /// Creates a member that joins the group.
     pub fn new(
-        node: Arc<Node>,
+        groups: Arc<Groups>,
         caller: Caller,
         checked: CheckedStart,
         fetch: v1::FetchStreamStart,
@@ -121,11 +121,11 @@ impl StreamMember {
         let (id, instance) = (options.member.clone(), options.instance.clone());
         let member = Membership::new(id, instance, options.subscription.clone(), timeouts, Duration::ZERO);
         let skips = if options.reset.spec().is_some() { Skips::Always } else { Skips::Never };
-        let relay = Relay::new(Arc::clone(&node), fetch, skips);
+        let relay = Relay::new(Arc::clone(&groups.forwarder), fetch, skips);
         StreamMember {
-            versions: node.engine.metadata.watch(),
+            versions: groups.engine.metadata.watch(),
             next_commit: options.auto_commit.map(|every| began + every),
-            node,
+            groups,
             caller,
             options,
             began,
@@ -205,7 +205,7 @@ impl StreamMember {
             partitions,
             skipped,
             missing_topics: crate::group::options::missing_topics(
-                &self.node,
+                &self.groups,
                 &self.options.subscription_message,
             ),
         }));

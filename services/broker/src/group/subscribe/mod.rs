@@ -17,9 +17,10 @@ mod partitions;
 mod progress;
 
 use super::options::Options;
-use crate::coordinator::Caller;
+use crate::caller::Caller;
+use crate::group::Groups;
 use crate::message_stream::MessageStream;
-use crate::node::Node;
+use crate::stopping::Stopping;
 use futures_util::StreamExt;
 use member::StreamMember;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ type Out = mpsc::Sender<Result<v1::SubscribeResponse, Status>>;
 
 /// Serves one stream of this client.
 pub fn serve(
-    node: Arc<Node>,
+    groups: Arc<Groups>,
     caller: Caller,
     inbound: MessageStream<v1::SubscribeRequest>,
 ) -> MessageStream<v1::SubscribeResponse> {
@@ -60,7 +61,7 @@ pub fn serve(
             // The transport notices lost rights only while the client reads. Without this, the heartbeats
             // would go on.
             error = lost => Err(error.to_status()),
-            ended = run(node, caller, inbound, &out) => ended,
+            ended = run(groups, caller, inbound, &out) => ended,
             () = out.closed() => return,
         };
         if let Err(status) = ended {
@@ -71,12 +72,12 @@ pub fn serve(
 }
 
 async fn run(
-    node: Arc<Node>,
+    groups: Arc<Groups>,
     caller: Caller,
     mut inbound: MessageStream<v1::SubscribeRequest>,
     out: &Out,
 ) -> Result<(), Status> {
-    let mut stopping = node.stopping();
+    let mut stopping = Stopping::of(&groups.engine);
     let first = tokio::select! {
         biased;
         () = stopping.wait() => return Err(errors::shutting_down().to_status()),
@@ -86,13 +87,13 @@ async fn run(
     let Some(Command::Start(start)) = first.command else {
         return Err(ApiError::invalid("start", "the first message must be start").to_status());
     };
-    let (checked, fetch) = check(&node, start)?;
-    let mut guard = node.member_streams.register(
+    let (checked, fetch) = check(&groups, start)?;
+    let mut guard = groups.member_streams.register(
         checked.options.group.clone(),
         checked.options.member.clone(),
         caller.access.principal().cloned(),
     );
-    let mut member = StreamMember::new(Arc::clone(&node), caller, checked, fetch);
+    let mut member = StreamMember::new(Arc::clone(&groups), caller, checked, fetch);
     let mut inbound = Some(inbound);
     let mut room = None;
     loop {
@@ -142,8 +143,11 @@ struct CheckedStart {
     revoke_timeout: Duration,
 }
 
-fn check(node: &Node, start: v1::SubscribeStart) -> Result<(CheckedStart, v1::FetchStreamStart), ApiError> {
-    let most = node.config.limits.max_chunk_bytes;
+fn check(
+    groups: &Groups,
+    start: v1::SubscribeStart,
+) -> Result<(CheckedStart, v1::FetchStreamStart), ApiError> {
+    let most = groups.config.limits.max_chunk_bytes;
     let chunk =
         start.max_chunk_bytes.unwrap_or(DEFAULT_CHUNK_BYTES.min(u32::try_from(most).unwrap_or(u32::MAX)));
     if chunk == 0 || chunk as usize > most {

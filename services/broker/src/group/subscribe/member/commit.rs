@@ -83,13 +83,14 @@ impl StreamMember {
             ..Default::default()
         };
         let is_out = epoch <= MemberEpoch::JOIN || self.member.epoch() <= MemberEpoch::JOIN;
-        let (node, caller, group) = (Arc::clone(&self.node), self.caller.clone(), self.options.group.clone());
+        let (groups, caller, group) =
+            (Arc::clone(&self.groups), self.caller.clone(), self.options.group.clone());
         Box::pin(async move {
             if is_out {
                 let message = "the member is not in the group at the moment; it will join again by itself";
                 return Err(ApiError::new(ErrorCode::UnknownMember, message));
             }
-            call::commit(&node, &caller, &group, request).await
+            call::commit(&groups, &caller, &group, request).await
         })
     }
 

@@ -61,8 +61,9 @@ impl StreamMember {
                 ..self.options.join_request(number)
             };
         }
-        let (node, caller, group) = (Arc::clone(&self.node), self.caller.clone(), self.options.group.clone());
-        let heartbeat = async move { call::heartbeat(&node, &caller, &group, request).await };
+        let (groups, caller, group) =
+            (Arc::clone(&self.groups), self.caller.clone(), self.options.group.clone());
+        let heartbeat = async move { call::heartbeat(&groups, &caller, &group, request).await };
         // This drops the previous heartbeat, which cancels it.
         self.heartbeat = Some((number, Box::pin(heartbeat)));
     }
@@ -131,7 +132,7 @@ impl StreamMember {
     /// Gives back the partitions of deleted topics at once, because there is nothing left to commit. Returns
     /// the other partitions.
     fn drop_deleted(&mut self, partitions: Partitions) -> Partitions {
-        let image = self.node.engine.metadata.snapshot();
+        let image = self.groups.engine.metadata.snapshot();
         let is_there = |at: &TopicIdPartition| image.topic_by_id(at.topic).is_some();
         let (there, gone): (Partitions, Partitions) = partitions.into_iter().partition(is_there);
         if !gone.is_empty() {

@@ -30,13 +30,13 @@ impl StreamMember {
     pub(super) fn find_new_starts(&mut self) {
         self.versions.mark_unchanged();
         let job = self.new_number();
-        let named = self.partitions.look_up_names(&self.node.engine.metadata.snapshot(), job);
+        let named = self.partitions.look_up_names(&self.groups.engine.metadata.snapshot(), job);
         if named.is_empty() {
             return;
         }
-        let (node, caller, query) = (Arc::clone(&self.node), self.caller.clone(), self.start_query());
+        let (groups, caller, query) = (Arc::clone(&self.groups), self.caller.clone(), self.start_query());
         self.start_lookups.push(Box::pin(async move {
-            let outcome = start_offsets::find(&node, &caller, &query, named.clone()).await;
+            let outcome = start_offsets::find(&groups, &caller, &query, named.clone()).await;
             Found { job, named, is_reset: false, outcome }
         }));
     }
@@ -46,10 +46,10 @@ impl StreamMember {
         let Some(part) = self.partitions.get_mut(&at) else { return };
         let Some(topic) = part.topic.clone() else { return };
         part.state = State::Finding(job);
-        let (node, caller, query) = (Arc::clone(&self.node), self.caller.clone(), self.start_query());
+        let (groups, caller, query) = (Arc::clone(&self.groups), self.caller.clone(), self.start_query());
         self.start_lookups.push(Box::pin(async move {
             let named = vec![(at, topic.clone())];
-            let mut next = start_offsets::reset(&node, &caller, &query, &named).await;
+            let mut next = start_offsets::reset(&groups, &caller, &query, &named).await;
             let next = next.pop().unwrap_or(Ok(None));
             let outcome = Ok(vec![Start { at, topic, committed: None, epoch: None, next }]);
             Found { job, named, is_reset: true, outcome }

@@ -1,13 +1,15 @@
-//! `ClusterService`: describes the cluster and this broker.
+//! Describes the cluster and this broker.
 
-use super::deadline;
+use crate::access::{Access, filter_metadata};
+use crate::caller::Caller;
 use crate::describe;
+use crate::forward::Forwarder;
+use crate::local::{Local, time_left};
 use crate::message_stream::MessageStream;
-use crate::node::Node;
 use crate::problems;
 use crate::stopping::Stopping;
 use crate::warnings;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use thalweg_runtime::blocking;
 use thalweg_runtime::process::{process_id, process_stats};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 /// How long the other brokers have to report their problems. This is short because every client describes the
 /// cluster when it connects, and tries another broker if it gets no answer within one or two seconds.
@@ -29,68 +31,74 @@ const PROBLEMS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many brokers are asked at the same time.
 const MAX_CONCURRENT_CALLS: usize = 32;
 
-pub struct Cluster(pub Arc<Node>);
+/// The operations that describe the cluster.
+pub struct Cluster(pub(super) Arc<Forwarder>);
 
 impl Cluster {
     pub async fn describe_cluster(
         &self,
-        request: Request<v1::DescribeClusterRequest>,
-    ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
-        let node = &self.0;
-        let within = node.config.intervals.controller_call;
-        let left = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
-        let within = deadline(&request).map_or(within, |deadline| within.min(left(deadline)));
-        let mut answer = describe::cluster(&node.engine.metadata.image());
+        caller: &Caller,
+        _: v1::DescribeClusterRequest,
+    ) -> Result<v1::DescribeClusterResponse, ApiError> {
+        let local = &self.0.local;
+        let within = local.config.intervals.controller_call;
+        let within = caller.deadline.map_or(within, |deadline| within.min(time_left(deadline)));
+        let mut answer = describe::cluster(&local.engine.metadata.image());
         // Both calls can wait for processes that no longer run, so they run concurrently.
-        let problems = problems(node, Instant::now() + within.min(PROBLEMS_TIMEOUT));
-        let (quorum, problems) = tokio::join!(node.controller.describe_quorum(within), problems);
+        let problems = problems(&self.0, Instant::now() + within.min(PROBLEMS_TIMEOUT));
+        let (quorum, problems) = tokio::join!(local.controller.describe_quorum(within), problems);
         (answer.problems, answer.security_warnings) = problems;
         match quorum {
             Ok(quorum) => {
-                answer.controllers = describe::controllers(&node.engine.metadata.image(), &quorum);
+                answer.controllers = describe::controllers(&local.engine.metadata.image(), &quorum);
                 answer.controller_leader_id = quorum.leader_id;
                 answer.controller_term = quorum.term;
                 let needed = quorum.offsets_topic_replication_factor;
-                answer.groups_wait = describe::groups_wait(&node.engine.metadata.image(), needed);
+                answer.groups_wait = describe::groups_wait(&local.engine.metadata.image(), needed);
             }
             // Brokers work without controllers, so this call does too.
             Err(error) => tracing::warn!(%error, "the controllers could not be reached"),
         }
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
     pub async fn describe_broker(
         &self,
-        _: Request<v1::DescribeBrokerRequest>,
-    ) -> Result<Response<v1::DescribeBrokerResponse>, Status> {
-        let node = Arc::clone(&self.0);
+        _: &Caller,
+        _: v1::DescribeBrokerRequest,
+    ) -> Result<v1::DescribeBrokerResponse, ApiError> {
+        let forwarder = Arc::clone(&self.0);
         // Runs on a blocking thread, because it queries the file systems.
-        let answer = blocking::run(move || broker(&node))
+        let answer = blocking::run(move || broker(&forwarder))
             .await
             .map_err(|error| errors::internal("the broker could not be described", error))?;
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 
     pub async fn metadata(
         &self,
-        request: Request<v1::MetadataRequest>,
-    ) -> Result<Response<v1::MetadataResponse>, Status> {
-        Ok(Response::new(metadata(&self.0, &self.0.engine.metadata.image(), &request.get_ref().topics)?))
+        caller: &Caller,
+        request: v1::MetadataRequest,
+    ) -> Result<v1::MetadataResponse, ApiError> {
+        let mut answer = metadata(&self.0.local, &self.0.engine.metadata.image(), &request.topics)?;
+        filter_metadata(&caller.access, &mut answer, !request.topics.is_empty());
+        Ok(answer)
     }
 
-    pub async fn watch_metadata(
+    pub fn watch_metadata(
         &self,
-        request: Request<v1::WatchMetadataRequest>,
-    ) -> Result<Response<MessageStream<v1::WatchMetadataResponse>>, Status> {
-        let topics = request.into_inner().topics;
+        caller: &Caller,
+        request: v1::WatchMetadataRequest,
+    ) -> Result<MessageStream<v1::WatchMetadataResponse>, ApiError> {
+        let (are_named, topics) = (!request.topics.is_empty(), request.topics);
         // Refuse an invalid request at once.
         describe::metadata(&self.0.engine.metadata.image(), &topics)?;
         let watching = MetadataWatch {
             // Follows the version that the partitions here have applied, so that this broker already serves
             // what it announces.
             versions: self.0.engine.replicas.watch(),
-            stopping: self.0.stopping(),
-            node: Arc::clone(&self.0),
+            stopping: Stopping::of(&self.0.engine),
+            local: Arc::clone(&self.0.local),
             topics,
             last: None,
             seen: None,
@@ -100,21 +108,50 @@ impl Cluster {
             let message = watching.next().await?;
             Some((message.map_err(Status::from), watching))
         });
-        Ok(Response::new(Box::pin(stream)))
+        Ok(visible_changes(Box::pin(stream), caller.access.clone(), are_named))
     }
 }
 
+/// Removes from a metadata watch what the caller may not see.
+fn visible_changes(
+    answers: MessageStream<v1::WatchMetadataResponse>,
+    access: Access,
+    are_named: bool,
+) -> MessageStream<v1::WatchMetadataResponse> {
+    if matches!(access, Access::Unlimited) {
+        return answers;
+    }
+    // A change that the caller may not see must not cause a message.
+    let mut last = None;
+    Box::pin(answers.filter_map(move |answer| {
+        let seen = answer.map(|mut answer| {
+            let metadata = answer.metadata.as_mut()?;
+            filter_metadata(&access, metadata, are_named);
+            let shown = v1::MetadataResponse { version: 0, ..metadata.clone() };
+            let is_new = last.as_ref() != Some(&shown);
+            last = Some(shown);
+            is_new.then_some(answer)
+        });
+        future::ready(seen.transpose())
+    }))
+}
+
 /// Describes the brokers and these topics.
-fn metadata(node: &Node, image: &MetadataImage, topics: &[String]) -> Result<v1::MetadataResponse, ApiError> {
-    let maybe_outdated = !node.controller.is_confirmed();
+fn metadata(
+    local: &Local,
+    image: &MetadataImage,
+    topics: &[String],
+) -> Result<v1::MetadataResponse, ApiError> {
+    let maybe_outdated = !local.controller.is_confirmed();
     Ok(v1::MetadataResponse { maybe_outdated, ..describe::metadata(image, topics)? })
 }
 
 /// The problems and the security warnings of this broker and of the others that answer until `until`.
-async fn problems(node: &Arc<Node>, until: Instant) -> (Vec<v1::Problem>, Vec<String>) {
-    let me = node.config.node_id;
-    let image = node.engine.metadata.snapshot();
-    let is_asked = |id: BrokerId| id != me && !node.engine.replicas.unreachable().contains(id);
+async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, Vec<String>) {
+    let local = &forwarder.local;
+    let me = local.config.node_id;
+    let image = local.engine.metadata.snapshot();
+    let is_asked = |id: BrokerId| id != me && !local.engine.replicas.unreachable().contains(id);
     let others =
         image.brokers().filter(|broker| is_asked(broker.id) && !broker.fenced).map(|broker| broker.id);
     let ask = |id| {
@@ -123,7 +160,7 @@ async fn problems(node: &Arc<Node>, until: Instant) -> (Vec<v1::Problem>, Vec<St
             // answer.
             ReplicationServiceClient::new(channel).describe_problems(request).await
         };
-        let asked = node.peers.call(id, until, internal::DescribeProblemsRequest {}, call);
+        let asked = forwarder.peers.call(id, until, internal::DescribeProblemsRequest {}, call);
         async move { asked.await.unwrap_or_default() }
     };
     let others: Vec<_> = stream::iter(others.collect::<Vec<_>>())
@@ -131,9 +168,9 @@ async fn problems(node: &Arc<Node>, until: Instant) -> (Vec<v1::Problem>, Vec<St
         .buffer_unordered(MAX_CONCURRENT_CALLS)
         .collect()
         .await;
-    let mut problems = problems::to_proto(&node.engine.problems, me);
+    let mut problems = problems::to_proto(&local.engine.problems, me);
     let mut warnings =
-        BTreeSet::from_iter(warnings::of_broker(node).into_iter().chain(warnings::of_other_servers(node)));
+        BTreeSet::from_iter(warnings::of_broker(local).into_iter().chain(warnings::of_other_servers(local)));
     for other in others {
         problems.extend(other.problems);
         warnings.extend(other.security_warnings);
@@ -142,9 +179,10 @@ async fn problems(node: &Arc<Node>, until: Instant) -> (Vec<v1::Problem>, Vec<St
     (problems, warnings.into_iter().collect())
 }
 
-fn broker(node: &Node) -> v1::DescribeBrokerResponse {
+fn broker(forwarder: &Forwarder) -> v1::DescribeBrokerResponse {
+    let local = &forwarder.local;
     let stats = process_stats();
-    let directories = node.engine.replicas.logs().dir_states().into_iter().map(|dir| v1::LogDirectory {
+    let directories = local.engine.replicas.logs().dir_states().into_iter().map(|dir| v1::LogDirectory {
         path: dir.path.display().to_string(),
         id: dir.id.to_string(),
         partition_count: u32::try_from(dir.logs).unwrap_or(u32::MAX),
@@ -153,21 +191,21 @@ fn broker(node: &Node) -> v1::DescribeBrokerResponse {
         failure: dir.failed.unwrap_or_default(),
     });
     v1::DescribeBrokerResponse {
-        id: node.config.node_id.get(),
+        id: local.config.node_id.get(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime_ms: u64::try_from(stats.uptime.as_millis()).unwrap_or(u64::MAX),
         cpu_seconds: stats.cpu_seconds,
         resident_bytes: stats.resident_bytes.unwrap_or(0),
-        in_flight_bytes: node.in_flight.used() as u64,
-        partition_count: u32::try_from(node.engine.replicas.len()).unwrap_or(u32::MAX),
+        in_flight_bytes: forwarder.in_flight.used() as u64,
+        partition_count: u32::try_from(local.engine.replicas.len()).unwrap_or(u32::MAX),
         log_directories: directories.collect(),
         process_id: process_id().to_owned(),
-        problems: problems::to_proto(&node.engine.problems, node.config.node_id),
+        problems: problems::to_proto(&local.engine.problems, local.config.node_id),
     }
 }
 
 struct MetadataWatch {
-    node: Arc<Node>,
+    local: Arc<Local>,
     versions: watch::Receiver<MetadataVersion>,
     topics: Vec<String>,
     last: Option<v1::MetadataResponse>,
@@ -192,11 +230,11 @@ impl MetadataWatch {
                     }
                 }
             }
-            let image = self.node.engine.metadata.snapshot();
+            let image = self.local.engine.metadata.snapshot();
             if self.seen.as_ref().is_some_and(|seen| is_unchanged(seen, &image, &self.topics)) {
                 continue;
             }
-            let now = match metadata(&self.node, &image, &self.topics) {
+            let now = match metadata(&self.local, &image, &self.topics) {
                 Ok(now) => now,
                 Err(error) => {
                     self.done = true;

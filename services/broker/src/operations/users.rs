@@ -1,12 +1,11 @@
-//! `AccessService`: tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
+//! Tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
 //! answered when this broker has applied them.
 
-use super::deadline;
-use crate::access::{Access, SecretHash};
-use crate::node::Node;
+use crate::access::{Access, AccessControl, Passwords, SecretHash};
+use crate::caller::Caller;
+use crate::local::{Local, time_left};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
     AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Overreach, PatternType,
@@ -19,53 +18,56 @@ use thalweg_proto::access::{
 };
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
 
 /// The most rules or memberships in one request.
 const MAX_IN_REQUEST: usize = 1_000;
 /// The longest lifetime of a token: a thousand years. It keeps the sum with the current time in its range.
 const MAX_LIFETIME_MILLIS: u64 = 1_000 * 366 * 24 * 3_600 * 1_000;
 
-pub struct AccessHandler(pub Arc<Node>);
-
-/// Makes the changes, and waits until they are in force on this broker.
-pub async fn change(node: &Node, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
-    let left = |until: Instant| -> Duration { until.saturating_duration_since(Instant::now()) };
-    let version = node.controller.change_access(changes, left(until)).await?;
-    let mut versions = node.engine.metadata.watch();
-    let applied = tokio::select! {
-        applied = versions.wait_for(|applied| *applied >= version) => applied.is_ok(),
-        () = tokio::time::sleep_until(until) => false,
-        () = node.engine.shutdown.triggered() => return Err(errors::shutting_down()),
-    };
-    for change in changes {
-        if let AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) = change {
-            node.access.audit().created(token);
-        }
-    }
-    if applied {
-        return Ok(());
-    }
-    let message = "the change was made, but this broker has not applied it in time";
-    Err(ApiError::new(ErrorCode::RequestTimedOut, message))
+/// The operations on who may do what.
+pub struct Users {
+    pub(super) local: Arc<Local>,
+    pub(super) access: Arc<AccessControl>,
+    pub(super) passwords: Passwords,
 }
 
-impl AccessHandler {
+impl Users {
+    /// Makes the changes, and waits until they are in force on this broker.
+    pub(super) async fn apply(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
+        let version = self.local.controller.change_access(changes, time_left(until)).await?;
+        let mut versions = self.local.engine.metadata.watch();
+        let applied = tokio::select! {
+            applied = versions.wait_for(|applied| *applied >= version) => applied.is_ok(),
+            () = tokio::time::sleep_until(until) => false,
+            () = self.local.engine.shutdown.triggered() => return Err(errors::shutting_down()),
+        };
+        for change in changes {
+            if let AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) = change {
+                self.access.audit().created(token);
+            }
+        }
+        if applied {
+            return Ok(());
+        }
+        let message = "the change was made, but this broker has not applied it in time";
+        Err(ApiError::new(ErrorCode::RequestTimedOut, message))
+    }
+
     /// The caller of a change, and when the change must give up.
-    fn begin<T>(&self, request: &Request<T>) -> (Access, Instant) {
-        (Access::of(request.extensions()), self.0.until(deadline(request)))
+    fn begin(&self, caller: &Caller) -> (Access, Instant) {
+        (caller.access.clone(), self.local.until(caller.deadline))
     }
 
     /// Checks that the changes concern only rights that the caller has.
     async fn check_reach(&self, access: &Access, changes: &[AccessChange]) -> Result<(), ApiError> {
         let Some(caller) = access.limited_caller() else { return Ok(()) };
         // Older metadata could lack a token or a right that the changes concern.
-        if !self.0.wait_for_current_metadata().await {
+        if !self.local.wait_for_current_metadata().await {
             let message = "the controllers do not confirm this broker's access rules; try again";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
         let checked =
-            self.image().check_reach(&caller, changes, |principal| self.0.access.is_reserved(principal));
+            self.image().check_reach(&caller, changes, |principal| self.access.is_reserved(principal));
         checked.map_err(|overreach| {
             access.deny(match overreach {
                 Overreach::SuperUser(user) => {
@@ -84,28 +86,28 @@ impl AccessHandler {
         (access, until): (Access, Instant),
     ) -> Result<(), ApiError> {
         self.check_reach(&access, changes).await?;
-        change(&self.0, changes, until).await
+        self.apply(changes, until).await
     }
 
     /// The metadata entry of a user with a new password.
     async fn hashed(&self, user: &str, password: String) -> Result<User, ApiError> {
         let principal = principal(user, "principal")?;
-        let password = self.0.passwords.hash(password, rand::random()).await?;
-        Ok(User { principal, password, changed: self.0.engine.clock.now() })
+        let password = self.passwords.hash(password, rand::random()).await?;
+        Ok(User { principal, password, changed: self.local.engine.clock.now() })
     }
 
     /// Whether a user exists with this password. Then a call to create it was repeated, because its answer
     /// was lost.
     async fn has_password(&self, user: &Principal, password: String) -> bool {
-        self.0.wait_for_current_metadata().await;
+        self.local.wait_for_current_metadata().await;
         let Some(known) = self.image().user(user.as_str()).map(|user| user.password.clone()) else {
             return false;
         };
-        self.0.passwords.hash(password, known.salt).await.is_ok_and(|hash| hash == known)
+        self.passwords.hash(password, known.salt).await.is_ok_and(|hash| hash == known)
     }
 
     fn image(&self) -> AccessImage {
-        self.0.engine.metadata.image().access().clone()
+        self.local.engine.metadata.image().access().clone()
     }
 
     /// The data for a list. Fails during a restore, when a list would look empty.
@@ -132,18 +134,19 @@ fn selected(text: &str, field: &str) -> Result<Option<Principal>, ApiError> {
     (!text.is_empty()).then(|| principal(text, field)).transpose()
 }
 
-impl AccessHandler {
+impl Users {
     pub async fn create_token(
         &self,
-        request: Request<v1::CreateTokenRequest>,
-    ) -> Result<Response<v1::CreateTokenResponse>, Status> {
-        let call = self.begin(&request);
-        let v1::CreateTokenRequest { principal: owner, label, lifetime_ms } = request.into_inner();
+        caller: &Caller,
+        request: v1::CreateTokenRequest,
+    ) -> Result<v1::CreateTokenResponse, ApiError> {
+        let call = self.begin(caller);
+        let v1::CreateTokenRequest { principal: owner, label, lifetime_ms } = request;
         let owner = principal(&owner, "principal")?;
         if lifetime_ms.is_some_and(|lifetime| lifetime == 0 || lifetime > MAX_LIFETIME_MILLIS) {
-            return Err(ApiError::invalid("lifetime_ms", "above 0, and at most 1,000 years").into());
+            return Err(ApiError::invalid("lifetime_ms", "above 0, and at most 1,000 years"));
         }
-        let created = self.0.engine.clock.now();
+        let created = self.local.engine.clock.now();
         let expires = lifetime_ms.map(|lifetime| created.saturating_add_millis(lifetime.cast_signed()));
         let id = TokenId::new(rand::random());
         let text = token_text(&id, rand::random());
@@ -151,15 +154,16 @@ impl AccessHandler {
             Token { id, principal: owner, hash: SecretHash::of(&text).bytes(), label, created, expires };
         let description = Some(token_to_proto(&token));
         self.change(&[AccessChange::AddToken(token)], call).await?;
-        Ok(Response::new(v1::CreateTokenResponse { token: text, description }))
+        Ok(v1::CreateTokenResponse { token: text, description })
     }
 
     pub async fn list_tokens(
         &self,
-        request: Request<v1::ListTokensRequest>,
-    ) -> Result<Response<v1::ListTokensResponse>, Status> {
-        let owner = selected(&request.get_ref().principal, "principal")?;
-        let (image, now) = (self.complete_image()?, self.0.engine.clock.now());
+        _: &Caller,
+        request: v1::ListTokensRequest,
+    ) -> Result<v1::ListTokensResponse, ApiError> {
+        let owner = selected(&request.principal, "principal")?;
+        let (image, now) = (self.complete_image()?, self.local.engine.clock.now());
         let is_listed = |token: &&Arc<Token>| owner.as_ref().is_none_or(|owner| *owner == token.principal);
         let logins = image.logins().filter(is_listed).filter(|token| !token.is_expired(now));
         let mut tokens: Vec<_> = logins.map(|token| login_to_proto(token)).collect();
@@ -167,101 +171,108 @@ impl AccessHandler {
         tokens.sort_by(|a, b| {
             (&a.principal, a.created_at_ms, &a.id).cmp(&(&b.principal, b.created_at_ms, &b.id))
         });
-        Ok(Response::new(v1::ListTokensResponse { tokens }))
+        Ok(v1::ListTokensResponse { tokens })
     }
 
     pub async fn delete_token(
         &self,
-        request: Request<v1::DeleteTokenRequest>,
-    ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        let call = self.begin(&request);
-        let id = token_id(&request.get_ref().id)?;
+        caller: &Caller,
+        request: v1::DeleteTokenRequest,
+    ) -> Result<v1::DeleteTokenResponse, ApiError> {
+        let call = self.begin(caller);
+        let id = token_id(&request.id)?;
         self.change(&[AccessChange::RemoveToken(id)], call).await?;
-        Ok(Response::new(v1::DeleteTokenResponse {}))
+        Ok(v1::DeleteTokenResponse {})
     }
 
     pub async fn create_user(
         &self,
-        request: Request<v1::CreateUserRequest>,
-    ) -> Result<Response<v1::CreateUserResponse>, Status> {
-        let call = self.begin(&request);
-        let v1::CreateUserRequest { principal, password } = request.into_inner();
+        caller: &Caller,
+        request: v1::CreateUserRequest,
+    ) -> Result<v1::CreateUserResponse, ApiError> {
+        let call = self.begin(caller);
+        let v1::CreateUserRequest { principal, password } = request;
         let user = self.hashed(&principal, password.clone()).await?;
         let (name, changes, (access, until)) = (user.principal.clone(), [AccessChange::AddUser(user)], call);
         // This comes first, so that a refused caller does not learn whether it has guessed the password.
         self.check_reach(&access, &changes).await?;
-        if let Err(error) = change(&self.0, &changes, until).await
+        if let Err(error) = self.apply(&changes, until).await
             && !self.has_password(&name, password).await
         {
-            return Err(error.into());
+            return Err(error);
         }
-        Ok(Response::new(v1::CreateUserResponse {}))
+        Ok(v1::CreateUserResponse {})
     }
 
     pub async fn list_users(
         &self,
-        _: Request<v1::ListUsersRequest>,
-    ) -> Result<Response<v1::ListUsersResponse>, Status> {
-        let (image, now) = (self.complete_image()?, self.0.engine.clock.now());
+        _: &Caller,
+        _: v1::ListUsersRequest,
+    ) -> Result<v1::ListUsersResponse, ApiError> {
+        let (image, now) = (self.complete_image()?, self.local.engine.clock.now());
         let mut logins = BTreeMap::<&Principal, u32>::new();
         for token in image.logins().filter(|token| !token.is_expired(now)) {
             *logins.entry(&token.principal).or_default() += 1;
         }
         let count = |user: &User| logins.get(&user.principal).copied().unwrap_or(0);
         let users = image.users().map(|user| user_to_proto(user, count(user))).collect();
-        Ok(Response::new(v1::ListUsersResponse { users }))
+        Ok(v1::ListUsersResponse { users })
     }
 
     pub async fn set_password(
         &self,
-        request: Request<v1::SetPasswordRequest>,
-    ) -> Result<Response<v1::SetPasswordResponse>, Status> {
-        let call = self.begin(&request);
-        let v1::SetPasswordRequest { principal, password } = request.into_inner();
+        caller: &Caller,
+        request: v1::SetPasswordRequest,
+    ) -> Result<v1::SetPasswordResponse, ApiError> {
+        let call = self.begin(caller);
+        let v1::SetPasswordRequest { principal, password } = request;
         let user = self.hashed(&principal, password).await?;
         self.change(&[AccessChange::SetPassword(user)], call).await?;
-        Ok(Response::new(v1::SetPasswordResponse {}))
+        Ok(v1::SetPasswordResponse {})
     }
 
     pub async fn delete_user(
         &self,
-        request: Request<v1::DeleteUserRequest>,
-    ) -> Result<Response<v1::DeleteUserResponse>, Status> {
-        let call = self.begin(&request);
-        let user = principal(&request.get_ref().principal, "principal")?;
+        caller: &Caller,
+        request: v1::DeleteUserRequest,
+    ) -> Result<v1::DeleteUserResponse, ApiError> {
+        let call = self.begin(caller);
+        let user = principal(&request.principal, "principal")?;
         self.change(&[AccessChange::RemoveUser(user)], call).await?;
-        Ok(Response::new(v1::DeleteUserResponse {}))
+        Ok(v1::DeleteUserResponse {})
     }
 
     pub async fn add_access_rules(
         &self,
-        request: Request<v1::AddAccessRulesRequest>,
-    ) -> Result<Response<v1::AddAccessRulesResponse>, Status> {
-        let call = self.begin(&request);
-        let rules = rules(request.into_inner().rules)?;
+        caller: &Caller,
+        request: v1::AddAccessRulesRequest,
+    ) -> Result<v1::AddAccessRulesResponse, ApiError> {
+        let call = self.begin(caller);
+        let rules = rules(request.rules)?;
         let changes: Vec<_> = rules.into_iter().map(AccessChange::AddRule).collect();
         self.change(&changes, call).await?;
-        Ok(Response::new(v1::AddAccessRulesResponse {}))
+        Ok(v1::AddAccessRulesResponse {})
     }
 
     pub async fn remove_access_rules(
         &self,
-        request: Request<v1::RemoveAccessRulesRequest>,
-    ) -> Result<Response<v1::RemoveAccessRulesResponse>, Status> {
-        let call = self.begin(&request);
-        let rules = rules(request.into_inner().rules)?;
+        caller: &Caller,
+        request: v1::RemoveAccessRulesRequest,
+    ) -> Result<v1::RemoveAccessRulesResponse, ApiError> {
+        let call = self.begin(caller);
+        let rules = rules(request.rules)?;
         let image = self.image();
         let removed = rules.iter().filter(|rule| image.rules().contains(rule)).map(rule_to_proto).collect();
         let changes: Vec<_> = rules.into_iter().map(AccessChange::RemoveRule).collect();
         self.change(&changes, call).await?;
-        Ok(Response::new(v1::RemoveAccessRulesResponse { removed }))
+        Ok(v1::RemoveAccessRulesResponse { removed })
     }
 
     pub async fn list_access_rules(
         &self,
-        request: Request<v1::ListAccessRulesRequest>,
-    ) -> Result<Response<v1::ListAccessRulesResponse>, Status> {
-        let request = request.into_inner();
+        _: &Caller,
+        request: v1::ListAccessRulesRequest,
+    ) -> Result<v1::ListAccessRulesResponse, ApiError> {
         let who = selected(&request.principal, "principal")?;
         let kind = resource_type(request.resource_type);
         let applies = |rule: &AccessRule| match rule.pattern_type {
@@ -276,62 +287,65 @@ impl AccessHandler {
         let key = |rule: &AccessRule| (rule.resource_type, rule.name.clone());
         rules.sort_by_cached_key(key);
         let rules = rules.iter().map(rule_to_proto).collect();
-        Ok(Response::new(v1::ListAccessRulesResponse { rules }))
+        Ok(v1::ListAccessRulesResponse { rules })
     }
 
     pub async fn alter_roles(
         &self,
-        request: Request<v1::AlterRolesRequest>,
-    ) -> Result<Response<v1::AlterRolesResponse>, Status> {
-        let call = self.begin(&request);
-        let v1::AlterRolesRequest { add, remove } = request.into_inner();
+        caller: &Caller,
+        request: v1::AlterRolesRequest,
+    ) -> Result<v1::AlterRolesResponse, ApiError> {
+        let call = self.begin(caller);
+        let v1::AlterRolesRequest { add, remove } = request;
         check_count(add.len() + remove.len(), "add")?;
         let add = add.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::AddMember));
         let remove =
             remove.into_iter().map(|member| RoleMember::try_from(member).map(AccessChange::RemoveMember));
         let changes = add.chain(remove).collect::<Result<Vec<_>, _>>()?;
         self.change(&changes, call).await?;
-        Ok(Response::new(v1::AlterRolesResponse {}))
+        Ok(v1::AlterRolesResponse {})
     }
 
     pub async fn list_roles(
         &self,
-        request: Request<v1::ListRolesRequest>,
-    ) -> Result<Response<v1::ListRolesResponse>, Status> {
-        let request = request.into_inner();
+        _: &Caller,
+        request: v1::ListRolesRequest,
+    ) -> Result<v1::ListRolesResponse, ApiError> {
         let who = selected(&request.principal, "principal")?;
         let image = self.complete_image()?;
         let found = image.members().filter(|member| who.as_ref().is_none_or(|who| *who == member.principal));
         let mut members: Vec<_> = found.map(|member| member_to_proto(&member)).collect();
         members.retain(|member| request.role.is_empty() || request.role == member.role);
         members.sort_by(|a, b| (&a.role, &a.principal).cmp(&(&b.role, &b.principal)));
-        Ok(Response::new(v1::ListRolesResponse { members }))
+        Ok(v1::ListRolesResponse { members })
     }
 
     pub async fn set_quota(
         &self,
-        request: Request<v1::SetQuotaRequest>,
-    ) -> Result<Response<v1::SetQuotaResponse>, Status> {
-        let call = self.begin(&request);
-        let quota = request.into_inner().quota.ok_or_else(|| ApiError::invalid("quota", "missing"))?;
+        caller: &Caller,
+        request: v1::SetQuotaRequest,
+    ) -> Result<v1::SetQuotaResponse, ApiError> {
+        let call = self.begin(caller);
+        let quota = request.quota.ok_or_else(|| ApiError::invalid("quota", "missing"))?;
         self.change(&[AccessChange::SetQuota(quota.try_into()?)], call).await?;
-        Ok(Response::new(v1::SetQuotaResponse {}))
+        Ok(v1::SetQuotaResponse {})
     }
 
     pub async fn list_quotas(
         &self,
-        _: Request<v1::ListQuotasRequest>,
-    ) -> Result<Response<v1::ListQuotasResponse>, Status> {
+        _: &Caller,
+        _: v1::ListQuotasRequest,
+    ) -> Result<v1::ListQuotasResponse, ApiError> {
         let quotas = self.complete_image()?.quotas().map(quota_to_proto).collect();
-        Ok(Response::new(v1::ListQuotasResponse { quotas }))
+        Ok(v1::ListQuotasResponse { quotas })
     }
 
     pub async fn check_access(
         &self,
-        request: Request<v1::CheckAccessRequest>,
-    ) -> Result<Response<v1::CheckAccessResponse>, Status> {
-        let access = Access::of(request.extensions());
-        let request = request.into_inner();
+        caller: &Caller,
+        request: v1::CheckAccessRequest,
+    ) -> Result<v1::CheckAccessResponse, ApiError> {
+        let access = &caller.access;
         let unset = |field: &str| ApiError::invalid(field, "missing, or not known to this version");
         let operation = operation(request.operation).ok_or_else(|| unset("operation"))?;
         let kind = resource_type(request.resource_type).ok_or_else(|| unset("resource_type"))?;
@@ -339,9 +353,9 @@ impl AccessHandler {
         let who = selected(&request.principal, "principal")?.or_else(|| access.principal().cloned());
         let who =
             who.ok_or_else(|| ApiError::invalid("principal", "name one: this broker does not know you"))?;
-        if self.0.access.is_super_user(&who) {
+        if self.access.is_super_user(&who) {
             let answer = v1::CheckAccessResponse { allowed: true, rule: None, is_super_user: true };
-            return Ok(Response::new(answer));
+            return Ok(answer);
         }
         let roles = if access.principal() == Some(&who) { access.foreign_roles() } else { &[] };
         let decision = self.image().decide_with(&who, roles, operation, Resource { kind, name });
@@ -351,44 +365,43 @@ impl AccessHandler {
             Decision::Denied(rule) => rule,
         };
         let rule = rule.as_ref().map(rule_to_proto);
-        Ok(Response::new(v1::CheckAccessResponse { allowed, rule, is_super_user: false }))
+        Ok(v1::CheckAccessResponse { allowed, rule, is_super_user: false })
     }
 
     pub async fn describe_caller(
         &self,
-        request: Request<v1::DescribeCallerRequest>,
-    ) -> Result<Response<v1::DescribeCallerResponse>, Status> {
-        let access = Access::of(request.extensions());
+        caller: &Caller,
+        _: v1::DescribeCallerRequest,
+    ) -> Result<v1::DescribeCallerResponse, ApiError> {
+        let access = &caller.access;
         let Some(principal) = access.principal() else {
-            return Ok(Response::new(v1::DescribeCallerResponse::default()));
+            return Ok(v1::DescribeCallerResponse::default());
         };
         let image = self.image();
         let roles =
             image.roles_of(principal.as_str()).chain(access.foreign_roles()).filter_map(Principal::role_name);
-        Ok(Response::new(v1::DescribeCallerResponse {
+        Ok(v1::DescribeCallerResponse {
             principal: principal.to_string(),
             roles: roles.map(str::to_owned).collect(),
-            is_super_user: self.0.access.is_super_user(principal),
-        }))
+            is_super_user: self.access.is_super_user(principal),
+        })
     }
 
     pub async fn logout(
         &self,
-        request: Request<v1::LogoutRequest>,
-    ) -> Result<Response<v1::LogoutResponse>, Status> {
-        let until = self.0.until(deadline(&request));
-        let access = Access::of(request.extensions());
+        caller: &Caller,
+        request: v1::LogoutRequest,
+    ) -> Result<v1::LogoutResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let access = &caller.access;
         let is_open = |id: &TokenId| self.image().logins().any(|login| login.id == *id);
-        let answer = Response::new(v1::LogoutResponse {});
+        let answer = v1::LogoutResponse {};
         let Some(id) = access.token_id().filter(|id| is_open(id)) else { return Ok(answer) };
-        let noted = access.begin_change("logout", request.get_ref());
-        let mut outcome = change(&self.0, &[AccessChange::RemoveToken(id.clone())], until)
-            .await
-            .map(drop)
-            .map_err(Status::from);
+        let noted = access.begin_change("logout", &request);
+        let mut outcome = self.apply(&[AccessChange::RemoveToken(id.clone())], until).await;
         if outcome.is_err() {
             // Another call can have ended the login in the meantime.
-            self.0.wait_for_current_metadata().await;
+            self.local.wait_for_current_metadata().await;
             if !is_open(id) {
                 outcome = Ok(());
             }

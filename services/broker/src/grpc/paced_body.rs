@@ -1,7 +1,7 @@
 //! [`PacedBody`]: a body that is read no faster than the caller's quota allows. HTTP/2's flow control then stops the
 //! sender.
 
-use super::quota::{Throttle, Use};
+use crate::access::{Throttle, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http_body::{Body as HttpBody, Frame, SizeHint};

@@ -1,28 +1,28 @@
 //! [`Authenticated`]: authenticates a call before its body is read, applies the caller's quota, and ends
 //! streams whose caller has lost its rights.
 
-use super::authenticate::AccessControl;
-use super::methods::Method;
 use super::paced_body::PacedBody;
-use super::quota::{Throttle, Use};
+use crate::access::{AccessControl, Method, Shown, Use};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either};
 use http::header::AUTHORIZATION;
-use http::{HeaderMap, Request, Response};
+use http::{Extensions, HeaderMap, Request, Response};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use thalweg_core::access::bearer_token;
 use thalweg_proto::ApiError;
 use thalweg_runtime::server::OpenHandshake;
+use thalweg_runtime::tls::{PeerName, RefusedCertificate};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
-/// Adds an [`Access`] to each request, if access is checked.
+/// Adds an [`Access`](crate::access::Access) to each request, if access is checked.
 #[derive(Debug, Clone)]
 pub struct Authenticated<S> {
     inner: S,
@@ -61,23 +61,18 @@ where
         };
         let (control, mut inner) = (Arc::clone(control), self.inner.clone());
         Either::Right(Box::pin(async move {
-            let access =
-                match control.authenticate(request.uri(), request.headers(), request.extensions()).await {
-                    Ok(access) => access,
-                    Err(error) => return Ok(error.to_status().into_http()),
-                };
+            let (shown, address) =
+                (shown(request.headers(), request.extensions()), super::address(request.extensions()));
+            let access = match control.authenticate(shown, address, request.uri().path()).await {
+                Ok(access) => access,
+                Err(error) => return Ok(error.to_status().into_http()),
+            };
             if let Some(handshake) = request.extensions().get::<OpenHandshake>() {
                 handshake.end();
             }
-            let throttle = access.principal().map(|principal| Throttle::new(&control, principal));
-            let method = Method::of(request.uri().path());
-            if let Some(throttle) = &throttle
-                && let Err(error) = throttle.begin_call(method, request.extensions().get()).await
-            {
+            let (method, throttle) = (method_of(request.uri().path()), access.throttle());
+            if let Err(error) = access.begin_call(method, request.extensions().get()).await {
                 return Ok(error.to_status().into_http());
-            }
-            if method.is_stream() {
-                access.note_stream();
             }
             // Nothing behind this point can log or forward the credential.
             request.headers_mut().remove(AUTHORIZATION);
@@ -95,6 +90,36 @@ where
                 Body::new(RevocableBody { body: Some(body), lost: access.lost().boxed() })
             }))
         }))
+    }
+}
+
+/// What a request shows as its credential. A certificate counts only without a token.
+fn shown<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Shown<'a> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    match (values.next(), values.next()) {
+        (Some(_), Some(_)) => Shown::Nothing("the call has more than one authorization header"),
+        (Some(value), None) => bearer_token(value.as_bytes())
+            .map_or(Shown::Nothing("the authorization header is not \"Bearer TOKEN\""), Shown::Token),
+        (None, _) => match (extensions.get::<RefusedCertificate>(), extensions.get::<PeerName>()) {
+            (Some(RefusedCertificate(why)), _) => Shown::Nothing(why),
+            (None, Some(peer)) => Shown::Certificate(peer),
+            (None, None) => Shown::Nothing(
+                "this cluster needs a credential: send the header \"authorization: Bearer TOKEN\"",
+            ),
+        },
+    }
+}
+
+/// The method of a request to this path, such as `/thalweg.v1.GroupService/Poll`.
+fn method_of(path: &str) -> Method {
+    match path.rsplit('/').next() {
+        Some("Produce") => Method::Write,
+        Some("Fetch") => Method::Read,
+        Some("Poll") => Method::Poll,
+        Some("Heartbeat") => Method::Heartbeat,
+        Some("ProduceStream") => Method::Upload,
+        Some("FetchStream" | "Tail" | "Subscribe" | "WatchMetadata") => Method::Download,
+        _ => Method::Small,
     }
 }
 
@@ -131,5 +156,25 @@ impl HttpBody for RevocableBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.as_ref().map_or(SizeHint::with_exact(0), HttpBody::size_hint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tonic_prost::prost::Message;
+
+    #[test]
+    fn every_stream_of_the_public_api_ends_when_its_rights_end() {
+        let all = prost_types::FileDescriptorSet::decode(thalweg_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let public = all.file.iter().filter(|file| file.package() == "thalweg.v1");
+        let methods = public.flat_map(|file| &file.service).flat_map(|service| &service.method);
+        let mut streams = 0;
+        for method in methods {
+            let found = method_of(&format!("/service/{}", method.name()));
+            assert_eq!(found.is_stream(), method.server_streaming(), "{}", method.name());
+            streams += usize::from(found.is_stream());
+        }
+        assert_eq!(streams, 5);
     }
 }

@@ -1,49 +1,39 @@
-//! `LoginService`: exchanges passwords for tokens. Its callers have no credential yet.
+//! Exchanges passwords for tokens. Its callers have no credential yet.
 
-use super::access::change;
-use super::deadline;
+use super::users::Users;
 use crate::access::{AccessControl, EndedChange, Origin, SecretHash, wrong_password};
-use crate::node::Node;
 use std::net::IpAddr;
-use std::sync::Arc;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
     AccessChange, BEING_RESTORED, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, User, token_text,
 };
 use thalweg_proto::access::{login_to_proto, principal};
-use thalweg_proto::v1::login_service_server::LoginService;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
 
 /// How long the token of a login is valid if the request does not say so: an hour.
 const DEFAULT_LOGIN_MILLIS: i64 = 3_600 * 1_000;
-/// The largest request, in bytes. The broker reads it before it knows the caller.
-pub const MAX_LOGIN_REQUEST: usize = 4 * 1_024;
-
-pub struct LoginHandler(pub Arc<Node>);
 
 /// The lifetime of the login that exists while a password is replaced, in milliseconds.
 const CHANGE_MILLIS: i64 = 60 * 1_000;
 
-impl LoginHandler {
+impl Users {
     /// Checks a password. The answer is the login that it allows, with the text of its token.
-    async fn check(
+    async fn check_password(
         &self,
         user: &Principal,
         from: Option<IpAddr>,
         password: String,
         lifetime: i64,
     ) -> Result<(String, Login), ApiError> {
-        let node = &self.0;
-        if node.engine.metadata.image().access().restoring().is_some() {
+        if self.local.engine.metadata.image().access().restoring().is_some() {
             return Err(ApiError::new(ErrorCode::Unauthenticated, BEING_RESTORED));
         }
-        let known = node.engine.metadata.image().access().user(user.as_str()).cloned();
+        let known = self.local.engine.metadata.image().access().user(user.as_str()).cloned();
         let known = known.as_ref().map(|user| &user.password);
-        node.passwords.check((user, from), known, password).await?;
+        self.passwords.check((user, from), known, password).await?;
         let salt = known.ok_or_else(wrong_password)?.salt;
-        let (id, created) = (TokenId::new(rand::random()), node.engine.clock.now());
+        let (id, created) = (TokenId::new(rand::random()), self.local.engine.clock.now());
         let text = token_text(&id, rand::random());
         let token = Token {
             id,
@@ -57,8 +47,8 @@ impl LoginHandler {
     }
 
     /// Makes changes that begin with a login. They fail if the password was changed since it was checked.
-    async fn change(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
-        change(&self.0, changes, until).await.map_err(|error| match error.code {
+    async fn change_as_user(&self, changes: &[AccessChange], until: Instant) -> Result<(), ApiError> {
+        self.apply(changes, until).await.map_err(|error| match error.code {
             ErrorCode::Unauthenticated => wrong_password(),
             _ => error,
         })
@@ -72,9 +62,9 @@ impl LoginHandler {
         lifetime: i64,
         until: Instant,
     ) -> Result<v1::LoginResponse, ApiError> {
-        let (token, login) = self.check(user, from, password, lifetime).await?;
+        let (token, login) = self.check_password(user, from, password, lifetime).await?;
         let description = Some(login_to_proto(&login.token));
-        self.change(&[AccessChange::AddLogin(login)], until).await?;
+        self.change_as_user(&[AccessChange::AddLogin(login)], until).await?;
         Ok(v1::LoginResponse { token, description })
     }
 
@@ -85,38 +75,38 @@ impl LoginHandler {
         (old, new): (String, String),
         until: Instant,
     ) -> Result<(), ApiError> {
-        let checked = self.check(user, from, old, CHANGE_MILLIS).await;
+        let checked = self.check_password(user, from, old, CHANGE_MILLIS).await;
         if let Err(error) = &checked {
             self.note(user, from, Err(error));
         }
         let (_, login) = checked?;
-        let mut noted = NotedChange { access: &self.0.access, user, from, outcome: "interrupted" };
-        let changed = self.set_password(user, login, new, until).await;
+        let mut noted = NotedChange { access: &self.access, user, from, outcome: "interrupted" };
+        let changed = self.store_password(user, login, new, until).await;
         noted.outcome = changed.as_ref().map_or_else(|error| error.code.as_str(), |()| "ok");
         changed
     }
 
-    async fn set_password(
+    async fn store_password(
         &self,
         user: &Principal,
         login: Login,
         new: String,
         until: Instant,
     ) -> Result<(), ApiError> {
-        let password = self.0.passwords.hash(new, rand::random()).await.map_err(|error| {
+        let password = self.passwords.hash(new, rand::random()).await.map_err(|error| {
             let is_invalid = error.code == ErrorCode::InvalidRequest;
             if is_invalid { ApiError::invalid("new_password", error.message) } else { error }
         })?;
-        let user = User { principal: user.clone(), password, changed: self.0.engine.clock.now() };
+        let user = User { principal: user.clone(), password, changed: self.local.engine.clock.now() };
         // The login makes sure that nobody else has changed the password. It ends with the old password.
-        self.change(&[AccessChange::AddLogin(login), AccessChange::SetPassword(user)], until).await
+        self.change_as_user(&[AccessChange::AddLogin(login), AccessChange::SetPassword(user)], until).await
     }
 
     /// Notes in the audit log whether the caller has shown the right password.
     fn note(&self, user: &Principal, from: Option<IpAddr>, outcome: Result<(), &ApiError>) {
-        let image = self.0.engine.metadata.snapshot();
+        let image = self.local.engine.metadata.snapshot();
         let known = image.access().user(user.as_str()).map(|known| &known.principal);
-        self.0.access.audit().login(known, from, outcome);
+        self.access.audit().login(known, from, outcome);
     }
 }
 
@@ -153,12 +143,15 @@ fn user(principal_name: &str) -> Result<Principal, ApiError> {
     }
 }
 
-#[tonic::async_trait]
-impl LoginService for LoginHandler {
-    async fn login(&self, request: Request<v1::LoginRequest>) -> Result<Response<v1::LoginResponse>, Status> {
-        let address = request.remote_addr().map(|address| address.ip());
-        let until = self.0.until(deadline(&request));
-        let v1::LoginRequest { principal, password, lifetime_ms } = request.into_inner();
+impl Users {
+    pub async fn login(
+        &self,
+        address: Option<IpAddr>,
+        deadline: Option<Instant>,
+        request: v1::LoginRequest,
+    ) -> Result<v1::LoginResponse, ApiError> {
+        let until = self.local.until(deadline);
+        let v1::LoginRequest { principal, password, lifetime_ms } = request;
         let user = user(&principal)?;
         let lifetime = lifetime_ms.map_or(Ok(DEFAULT_LOGIN_MILLIS), i64::try_from);
         let lifetime = lifetime.ok().filter(|lifetime| (1..=MAX_LOGIN_MILLIS).contains(lifetime));
@@ -166,18 +159,19 @@ impl LoginService for LoginHandler {
             lifetime.ok_or_else(|| ApiError::invalid("lifetime_ms", "above 0, and at most a day"))?;
         let outcome = self.log_in(&user, address, password, lifetime, until).await;
         self.note(&user, address, outcome.as_ref().map(|_| ()));
-        Ok(Response::new(outcome?))
+        outcome
     }
 
-    async fn change_password(
+    pub async fn change_password(
         &self,
-        request: Request<v1::ChangePasswordRequest>,
-    ) -> Result<Response<v1::ChangePasswordResponse>, Status> {
-        let address = request.remote_addr().map(|address| address.ip());
-        let until = self.0.until(deadline(&request));
-        let v1::ChangePasswordRequest { principal, password, new_password } = request.into_inner();
+        address: Option<IpAddr>,
+        deadline: Option<Instant>,
+        request: v1::ChangePasswordRequest,
+    ) -> Result<v1::ChangePasswordResponse, ApiError> {
+        let until = self.local.until(deadline);
+        let v1::ChangePasswordRequest { principal, password, new_password } = request;
         let user = user(&principal)?;
         self.replace_password(&user, address, (password, new_password), until).await?;
-        Ok(Response::new(v1::ChangePasswordResponse {}))
+        Ok(v1::ChangePasswordResponse {})
     }
 }

@@ -1,7 +1,8 @@
 //! Warnings about fields that have no effect without another field. Released versions accept such requests, so
 //! they are not refused. The answer has one header `thalweg-warning` for each sentence.
 
-use crate::node::Node;
+use crate::caller::Caller;
+use crate::operations::Operations;
 use thalweg_proto::error::WARNING_HEADER;
 use thalweg_proto::v1;
 use tonic::Response;
@@ -101,9 +102,9 @@ pub fn reset_offsets(request: &v1::ResetOffsetsRequest) -> Warnings {
 }
 
 /// Names the topics of the subscription that do not exist.
-pub fn join(node: &Node, request: &v1::JoinRequest) -> Warnings {
+pub fn join(operations: &Operations, caller: &Caller, request: &v1::JoinRequest) -> Warnings {
     let subscription = request.options.as_ref().and_then(|options| options.subscription.as_ref());
-    let missing = subscription.map(|subscription| crate::group::options::missing_topics(node, subscription));
+    let missing = subscription.map(|subscription| operations.missing_topics(caller, subscription));
     let named = missing.into_iter().flatten().take(MAX_NAMED);
     named
         .map(|topic| format!("topic {topic} does not exist; the member reads it when it is created"))

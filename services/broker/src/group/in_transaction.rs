@@ -4,18 +4,19 @@
 //! stores the offsets as pending. They become committed offsets when the transaction's commit marker reaches
 //! the shard.
 
-use super::check;
-use super::join::Transaction;
 use crate::byte_budget::Charge;
-use crate::coordinator::Caller;
+use crate::caller::Caller;
+use crate::group::Groups;
 use crate::group::member::{CommitKind, commit};
-use crate::node::Node;
+use crate::produce::request::DEFAULT_TIMEOUT;
+use crate::transaction::check;
+use crate::transaction::join::Transaction;
 use thalweg_proto::{ApiError, v1};
 
 /// Serves one call. If the request names exactly one partition, its error is the error of the call. Keep the
 /// charge as long as the answer.
 pub async fn add(
-    node: &Node,
+    groups: &Groups,
     caller: &Caller,
     request: v1::AddOffsetsRequest,
 ) -> Result<(v1::AddOffsetsResponse, Charge), ApiError> {
@@ -25,7 +26,8 @@ pub async fn add(
         return Err(ApiError::invalid("commit", "name the group and the offsets to commit"));
     };
     let transaction = Transaction { id, producer_id, producer_epoch };
-    let committed = commit(node, caller, offsets, CommitKind::InTransaction(&transaction)).await;
+    let caller = &caller.clone().with_timeout(DEFAULT_TIMEOUT);
+    let committed = commit(groups, caller, offsets, CommitKind::InTransaction(&transaction)).await;
     let (answer, charge) = committed.map_err(in_commit)?;
     Ok((v1::AddOffsetsResponse { results: answer.results }, charge))
 }

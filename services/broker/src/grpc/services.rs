@@ -1,77 +1,38 @@
-//! [`Guarded`]: checks the rights of each call before its handler runs, and filters the answer.
+//! The services of the public API. Each method finds its caller, calls an operation, and returns the answer.
 
-use super::access::AccessHandler;
-use super::admin::Admin;
-use super::cluster::Cluster;
-use super::consumer::Consumer;
-use super::group::Group;
-use super::ignored;
-use super::producer::Producer;
-use super::transaction::Transaction;
-use crate::access::{Access, AccessControl, CheckedRequest, FilteredAnswer, filter_metadata};
+use super::{Handler, address, deadline};
+use crate::ignored;
 use crate::message_stream::MessageStream;
-use futures_util::{StreamExt, future};
+use crate::operations::Answer;
+use crate::trace;
+use opentelemetry::trace::FutureExt;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
+use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::v1::admin_service_server::AdminService;
 use thalweg_proto::v1::cluster_service_server::ClusterService;
 use thalweg_proto::v1::consumer_service_server::ConsumerService;
 use thalweg_proto::v1::group_service_server::GroupService;
+use thalweg_proto::v1::login_service_server::LoginService;
 use thalweg_proto::v1::producer_service_server::ProducerService;
 use thalweg_proto::v1::transaction_service_server::TransactionService;
-use thalweg_proto::{ApiError, v1};
-use tonic::{Extensions, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
-/// A service whose callers are checked.
-pub struct Guarded<T> {
-    inner: Arc<T>,
-    /// `None` on the port for other servers, which have checked their clients.
-    control: Option<Arc<AccessControl>>,
-}
-
-impl<T> Guarded<T> {
-    /// Checks the callers of `inner` if `control` is set.
-    pub fn new(inner: Arc<T>, control: Option<&Arc<AccessControl>>) -> Guarded<T> {
-        Guarded { inner, control: control.map(Arc::clone) }
-    }
-
-    /// The rights of the caller.
-    fn access(&self, extensions: &Extensions) -> Result<Access, ApiError> {
-        let is_checked = self.control.as_ref().is_some_and(|control| control.is_on());
-        match extensions.get::<Access>() {
-            Some(access) => Ok(access.clone()),
-            None if !is_checked => Ok(Access::Unlimited),
-            None => Err(ApiError::new(ErrorCode::Internal, "the caller was not authenticated")),
-        }
-    }
-}
-
-/// Implements a service for a [`Guarded`] handler. Each method in the `checked` list checks the request, calls
-/// the handler, and filters the answer. A function after a method finds the [`ignored`] fields of its request. The
-/// items after the list become a part of the implementation as they are.
-macro_rules! guarded_service {
-    (impl $Service:ident for $Guarded:ty {
-        checked { $($method:ident($Request:ty) -> $Answer:ty $(, $ignored:path)?;)+ }
+/// Implements a service. Each method in the `unary` list calls the operation of its name. A function after a
+/// method finds the [`ignored`] fields of its request. The items after the list become a part of the
+/// implementation as they are.
+macro_rules! service {
+    (impl $Service:ident {
+        unary { $($method:ident($Request:ty) -> $Answer:ty $(, $ignored:path)?;)+ }
         $($other:tt)*
     }) => {
         #[tonic::async_trait]
-        impl $Service for $Guarded {
+        impl $Service for Handler {
             $(async fn $method(&self, request: Request<$Request>) -> Result<Response<$Answer>, Status> {
-                let access = self.access(request.extensions())?;
-                let asked = request.get_ref();
-                asked.check(&access)?;
-                let change =
-                    if asked.is_change() { access.begin_change(stringify!($method), asked) } else { None };
-                let warnings = [$($ignored(asked))?].into_iter().next();
-                let outcome = self.inner.$method(request).await;
-                if let Some(change) = change {
-                    change.end(outcome.as_ref().map(|_| ()));
-                }
-                let mut answer = outcome?;
-                answer.get_mut().filter(&access)?;
-                ignored::warn(&mut answer, warnings.unwrap_or_default());
-                Ok(answer)
+                let caller = self.caller_of(&request)?;
+                let warnings = [$($ignored(request.get_ref()))?].into_iter().next();
+                let answer = self.operations.$method(&caller, request.into_inner()).await?;
+                Ok(respond(answer, warnings.unwrap_or_default()))
             })+
 
             $($other)*
@@ -79,8 +40,18 @@ macro_rules! guarded_service {
     };
 }
 
-guarded_service!(impl AccessService for Guarded<AccessHandler> {
-    checked {
+/// The response with an answer. The server keeps the answer's charge until the body is sent.
+fn respond<T>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
+    let mut response = Response::new(answer.message);
+    if let Some(charge) = answer.charge {
+        response.extensions_mut().insert(Arc::new(charge));
+    }
+    ignored::warn(&mut response, warnings);
+    response
+}
+
+service!(impl AccessService {
+    unary {
         create_token(v1::CreateTokenRequest) -> v1::CreateTokenResponse;
         list_tokens(v1::ListTokensRequest) -> v1::ListTokensResponse;
         delete_token(v1::DeleteTokenRequest) -> v1::DeleteTokenResponse;
@@ -101,8 +72,8 @@ guarded_service!(impl AccessService for Guarded<AccessHandler> {
     }
 });
 
-guarded_service!(impl AdminService for Guarded<Admin> {
-    checked {
+service!(impl AdminService {
+    unary {
         create_topics(v1::CreateTopicsRequest) -> v1::CreateTopicsResponse;
         delete_topics(v1::DeleteTopicsRequest) -> v1::DeleteTopicsResponse;
         list_topics(v1::ListTopicsRequest) -> v1::ListTopicsResponse;
@@ -127,8 +98,8 @@ guarded_service!(impl AdminService for Guarded<Admin> {
     }
 });
 
-guarded_service!(impl TransactionService for Guarded<Transaction> {
-    checked {
+service!(impl TransactionService {
+    unary {
         add_offsets(v1::AddOffsetsRequest) -> v1::AddOffsetsResponse, ignored::add_offsets;
         end_transaction(v1::EndTransactionRequest) -> v1::EndTransactionResponse;
         list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
@@ -139,113 +110,84 @@ guarded_service!(impl TransactionService for Guarded<Transaction> {
     }
 });
 
-guarded_service!(impl ClusterService for Guarded<Cluster> {
-    checked {
+service!(impl ClusterService {
+    unary {
         describe_cluster(v1::DescribeClusterRequest) -> v1::DescribeClusterResponse;
         describe_broker(v1::DescribeBrokerRequest) -> v1::DescribeBrokerResponse;
+        metadata(v1::MetadataRequest) -> v1::MetadataResponse;
     }
 
     type WatchMetadataStream = MessageStream<v1::WatchMetadataResponse>;
-
-    async fn metadata(
-        &self,
-        request: Request<v1::MetadataRequest>,
-    ) -> Result<Response<v1::MetadataResponse>, Status> {
-        let access = self.access(request.extensions())?;
-        request.get_ref().check(&access)?;
-        let are_named = !request.get_ref().topics.is_empty();
-        let mut answer = self.inner.metadata(request).await?;
-        filter_metadata(&access, answer.get_mut(), are_named);
-        Ok(answer)
-    }
 
     async fn watch_metadata(
         &self,
         request: Request<v1::WatchMetadataRequest>,
     ) -> Result<Response<MessageStream<v1::WatchMetadataResponse>>, Status> {
-        let access = self.access(request.extensions())?;
-        request.get_ref().check(&access)?;
-        let are_named = !request.get_ref().topics.is_empty();
-        let answers = self.inner.watch_metadata(request).await?;
-        Ok(answers.map(|answers| visible_changes(answers, access, are_named)))
+        let caller = self.caller_of(&request)?;
+        Ok(Response::new(self.operations.watch_metadata(&caller, request.into_inner())?))
     }
 });
 
-/// Removes from a metadata watch what the caller may not see.
-fn visible_changes(
-    answers: MessageStream<v1::WatchMetadataResponse>,
-    access: Access,
-    are_named: bool,
-) -> MessageStream<v1::WatchMetadataResponse> {
-    if matches!(access, Access::Unlimited) {
-        return answers;
-    }
-    // A change that the caller may not see must not cause a message.
-    let mut last = None;
-    Box::pin(answers.filter_map(move |answer| {
-        let seen = answer.map(|mut answer| {
-            let metadata = answer.metadata.as_mut()?;
-            filter_metadata(&access, metadata, are_named);
-            let shown = v1::MetadataResponse { version: 0, ..metadata.clone() };
-            let is_new = last.as_ref() != Some(&shown);
-            last = Some(shown);
-            is_new.then_some(answer)
-        });
-        future::ready(seen.transpose())
-    }))
-}
-
-guarded_service!(impl ProducerService for Guarded<Producer> {
-    checked {
-        produce(v1::ProduceRequest) -> v1::ProduceResponse, ignored::produce;
+service!(impl ProducerService {
+    unary {
         init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse, ignored::init_producer;
+    }
+
+    async fn produce(
+        &self,
+        request: Request<v1::ProduceRequest>,
+    ) -> Result<Response<v1::ProduceResponse>, Status> {
+        let (caller, warnings) = (self.caller_of(&request)?, ignored::produce(request.get_ref()));
+        let context = trace::of_call(self.operations.tracing(), request.metadata().as_ref(), request.get_ref());
+        let answer = self.operations.produce(&caller, request.into_inner());
+        let answer = match context {
+            Some(context) => answer.with_context(context).await?,
+            None => answer.await?,
+        };
+        Ok(respond(answer, warnings))
     }
 
     type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
 
-    /// The handler checks each request of the stream.
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::ProduceStreamResponse>>, Status> {
-        self.access(request.extensions())?;
-        self.inner.produce_stream(request).await
+        let caller = self.caller_of(&request)?;
+        Ok(Response::new(self.operations.produce_stream(caller, Box::pin(request.into_inner()))))
     }
 });
 
-guarded_service!(impl ConsumerService for Guarded<Consumer> {
-    checked {
+service!(impl ConsumerService {
+    unary {
         fetch(v1::FetchRequest) -> v1::FetchResponse;
         list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse, ignored::list_offsets;
     }
 
     type FetchStreamStream = MessageStream<v1::FetchStreamResponse>;
-    type TailStream = MessageStream<v1::TailResponse>;
 
-    /// The handler checks each partition that is assigned to the stream.
     async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<MessageStream<v1::FetchStreamResponse>>, Status> {
-        self.access(request.extensions())?;
-        self.inner.fetch_stream(request).await
+        let caller = self.caller_of(&request)?;
+        Ok(Response::new(self.operations.fetch_stream(caller, Box::pin(request.into_inner()))))
     }
+
+    type TailStream = MessageStream<v1::TailResponse>;
 
     async fn tail(
         &self,
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
-        request.get_ref().check(&self.access(request.extensions())?)?;
-        let warnings = ignored::tail(request.get_ref());
-        let mut answer = self.inner.tail(request).await?;
-        ignored::warn(&mut answer, warnings);
-        Ok(answer)
+        let (caller, warnings) = (self.caller_of(&request)?, ignored::tail(request.get_ref()));
+        let message = self.operations.tail(&caller, request.into_inner()).await?;
+        Ok(respond(Answer { message, charge: None }, warnings))
     }
 });
 
-guarded_service!(impl GroupService for Guarded<Group> {
-    checked {
-        join(v1::JoinRequest) -> v1::JoinResponse;
+service!(impl GroupService {
+    unary {
         poll(v1::PollRequest) -> v1::PollResponse;
         heartbeat(v1::HeartbeatRequest) -> v1::HeartbeatResponse;
         leave(v1::LeaveRequest) -> v1::LeaveResponse, ignored::leave;
@@ -258,14 +200,35 @@ guarded_service!(impl GroupService for Guarded<Group> {
         reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse, ignored::reset_offsets;
     }
 
+    async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
+        let caller = self.caller_of(&request)?;
+        let warnings = ignored::join(&self.operations, &caller, request.get_ref());
+        Ok(respond(self.operations.join(&caller, request.into_inner()).await?, warnings))
+    }
+
     type SubscribeStream = MessageStream<v1::SubscribeResponse>;
 
-    /// The handler checks each command of the stream.
     async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<MessageStream<v1::SubscribeResponse>>, Status> {
-        self.access(request.extensions())?;
-        self.inner.subscribe(request).await
+        let caller = self.caller_of(&request)?;
+        Ok(Response::new(self.operations.subscribe(caller, Box::pin(request.into_inner()))))
     }
 });
+
+#[tonic::async_trait]
+impl LoginService for Handler {
+    async fn login(&self, request: Request<v1::LoginRequest>) -> Result<Response<v1::LoginResponse>, Status> {
+        let (address, deadline) = (address(request.extensions()), deadline(request.extensions()));
+        Ok(Response::new(self.operations.login(address, deadline, request.into_inner()).await?))
+    }
+
+    async fn change_password(
+        &self,
+        request: Request<v1::ChangePasswordRequest>,
+    ) -> Result<Response<v1::ChangePasswordResponse>, Status> {
+        let (address, deadline) = (address(request.extensions()), deadline(request.extensions()));
+        Ok(Response::new(self.operations.change_password(address, deadline, request.into_inner()).await?))
+    }
+}

@@ -1,0 +1,82 @@
+//! [`Local`]: what is needed to answer from this broker's own partitions and metadata.
+
+use crate::byte_budget::ByteBudget;
+use crate::config::BrokerConfig;
+use crate::controller::ControllerLink;
+use crate::warnings::OtherCertificates;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_partition::{Engine, errors};
+use thalweg_proto::ApiError;
+use tokio::time::Instant;
+
+/// How long to wait until this broker's metadata has the version that the controllers reported.
+const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// This broker's partitions and metadata, and its link to the controllers.
+pub struct Local {
+    /// The broker's configuration.
+    pub config: Arc<BrokerConfig>,
+    /// The partition engine: the replicas on this broker and their logs.
+    pub engine: Arc<Engine>,
+    /// The link to the controllers.
+    pub controller: Arc<ControllerLink>,
+    /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
+    pub answers: Arc<ByteBudget>,
+    /// When the certificates of controllers and coordinators end.
+    pub other_certificates: OtherCertificates,
+}
+
+impl Local {
+    /// When a call must give up waiting. `deadline` is the time by which its answer must be sent, if it has a
+    /// deadline.
+    pub fn until(&self, deadline: Option<Instant>) -> Instant {
+        let most = Instant::now() + self.config.intervals.metadata_wait;
+        deadline.map_or(most, |deadline| most.min(deadline))
+    }
+
+    /// Waits until this broker's metadata is as new as that of the controllers was when this call began.
+    /// Returns `false` if that cannot be confirmed. Takes at most two seconds, whatever the controllers do.
+    pub async fn wait_for_current_metadata(&self) -> bool {
+        match self.controller.current_version().await {
+            Ok(Some(version)) => {
+                let mut versions = self.engine.metadata.watch();
+                let here = versions.wait_for(|here| *here >= version);
+                matches!(tokio::time::timeout(METADATA_TIMEOUT, here).await, Ok(Ok(_)))
+            }
+            // The controllers have an older version that does not answer this question, as during an upgrade.
+            // Answered heartbeats prove less. But without this fallback, no reader would ever learn that its
+            // offset is beyond the end.
+            Ok(None) => self.controller.is_confirmed(),
+            Err(error) => {
+                tracing::debug!(%error, "the controllers do not confirm the metadata");
+                false
+            }
+        }
+    }
+
+    /// Waits until the partitions on this broker have applied a version of the metadata, so that a caller
+    /// can use its change here at once.
+    pub async fn wait_applied(&self, version: u64, until: Instant) -> Result<(), ApiError> {
+        let mut versions = self.engine.replicas.watch();
+        let wanted = MetadataVersion(version);
+        let applied = tokio::select! {
+            applied = versions.wait_for(|applied| *applied >= wanted) => applied.is_ok(),
+            () = tokio::time::sleep_until(until) => false,
+            () = self.engine.shutdown.triggered() => return Err(errors::shutting_down()),
+        };
+        if applied {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            ErrorCode::RequestTimedOut,
+            "the change was made, but this broker has not applied it in time; check the result before you retry",
+        ))
+    }
+}
+
+/// The time from now until `until`; zero if it has passed.
+pub fn time_left(until: Instant) -> Duration {
+    until.saturating_duration_since(Instant::now())
+}

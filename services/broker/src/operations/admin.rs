@@ -1,0 +1,290 @@
+//! Administration: sends changes to the controllers and waits until they are applied here. Answers queries
+//! from this broker's metadata.
+
+use crate::caller::Caller;
+use crate::caller::Source;
+use crate::forward::Forwarder;
+use crate::local::{Local, time_left};
+use crate::read::list_offsets;
+use crate::{describe, forward, reassignments};
+use std::sync::Arc;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_partition::errors::unknown_topic;
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+
+/// The operations on topics, brokers and controllers.
+pub struct Admin {
+    pub(super) local: Arc<Local>,
+    pub(super) forwarder: Arc<Forwarder>,
+}
+
+impl Admin {
+    /// Delays the answer to a change of many topics while producers have to wait for a processor.
+    async fn pause_after_topics(&self, count: usize, until: Instant) {
+        let pause = self.local.engine.bulk_reads.reserve_topics(count);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause.min(time_left(until) / 2)).await;
+        }
+    }
+
+    pub async fn create_topics(
+        &self,
+        caller: &Caller,
+        request: v1::CreateTopicsRequest,
+    ) -> Result<v1::CreateTopicsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let check_only = request.validate_only;
+        let mut answer = self.local.controller.create_topics(request, time_left(until)).await?;
+        if !check_only {
+            self.local.wait_applied(answer.metadata_version, until).await?;
+            self.pause_after_topics(answer.results.len(), until).await;
+            // Describe the topics as they are at this moment: the leaders may have been elected after the
+            // controller's answer.
+            let image = self.local.engine.metadata.image();
+            for result in &mut answer.results {
+                if result.error.is_none()
+                    && let Some(topic) = image.topic(&result.name)
+                {
+                    result.topic = Some(describe::topic(topic));
+                }
+            }
+        }
+        Ok(answer)
+    }
+
+    pub async fn delete_topics(
+        &self,
+        caller: &Caller,
+        request: v1::DeleteTopicsRequest,
+    ) -> Result<v1::DeleteTopicsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let check_only = request.validate_only;
+        let answer = self.local.controller.delete_topics(request, time_left(until)).await?;
+        if !check_only {
+            self.local.wait_applied(answer.metadata_version, until).await?;
+            self.pause_after_topics(answer.results.len(), until).await;
+        }
+        Ok(answer)
+    }
+
+    pub async fn list_topics(
+        &self,
+        caller: &Caller,
+        request: v1::ListTopicsRequest,
+    ) -> Result<v1::ListTopicsResponse, ApiError> {
+        let access = &caller.access;
+        let may_see = |topic: &str| access.may(Operation::Describe, Resource::topic(topic));
+        describe::list(&self.local.engine.metadata.image(), &request, may_see)
+    }
+
+    pub async fn describe_topics(
+        &self,
+        _: &Caller,
+        request: v1::DescribeTopicsRequest,
+    ) -> Result<v1::DescribeTopicsResponse, ApiError> {
+        let names = request.names;
+        let image = self.local.engine.metadata.image();
+        if let [name] = names.as_slice()
+            && image.topic(name).is_none()
+        {
+            return Err(unknown_topic(name));
+        }
+        Ok(v1::DescribeTopicsResponse { results: describe::topics(&image, &names)? })
+    }
+
+    pub async fn create_partitions(
+        &self,
+        caller: &Caller,
+        request: v1::CreatePartitionsRequest,
+    ) -> Result<v1::CreatePartitionsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let check_only = request.validate_only;
+        let mut answer = self.local.controller.create_partitions(request, time_left(until)).await?;
+        if !check_only {
+            self.local.wait_applied(answer.metadata_version, until).await?;
+            if let Some(topic) = &mut answer.topic
+                && let Some(now) = self.local.engine.metadata.image().topic(&topic.name)
+            {
+                *topic = describe::topic(now);
+            }
+        }
+        Ok(answer)
+    }
+
+    pub async fn describe_configs(
+        &self,
+        _: &Caller,
+        request: v1::DescribeConfigsRequest,
+    ) -> Result<v1::DescribeConfigsResponse, ApiError> {
+        describe::configs(&self.local.engine.metadata.image(), &request.topic)
+    }
+
+    pub async fn alter_configs(
+        &self,
+        caller: &Caller,
+        request: v1::AlterConfigsRequest,
+    ) -> Result<v1::AlterConfigsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let check_only = request.validate_only;
+        let answer = self.local.controller.alter_configs(request, time_left(until)).await?;
+        if !check_only {
+            self.local.wait_applied(answer.metadata_version, until).await?;
+        }
+        Ok(answer)
+    }
+
+    pub async fn delete_records(
+        &self,
+        caller: &Caller,
+        request: v1::DeleteRecordsRequest,
+    ) -> Result<v1::DeleteRecordsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let forwarder = Arc::clone(&self.forwarder);
+        let answer = match caller.source {
+            Source::Client => forward::scatter::delete_records(forwarder, request, until).await?,
+            Source::Server { .. } => list_offsets::delete_records(Arc::clone(&self.local), request).await?,
+        };
+        Ok(answer)
+    }
+
+    pub async fn elect_leaders(
+        &self,
+        caller: &Caller,
+        request: v1::ElectLeadersRequest,
+    ) -> Result<v1::ElectLeadersResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.elect_leaders(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn reassign_partitions(
+        &self,
+        caller: &Caller,
+        request: v1::ReassignPartitionsRequest,
+    ) -> Result<v1::ReassignPartitionsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let check_only = request.validate_only;
+        let answer = self.local.controller.reassign_partitions(request, time_left(until)).await?;
+        if !check_only {
+            self.local.wait_applied(answer.metadata_version, until).await?;
+        }
+        Ok(answer)
+    }
+
+    pub async fn list_reassignments(
+        &self,
+        caller: &Caller,
+        request: v1::ListReassignmentsRequest,
+    ) -> Result<v1::ListReassignmentsResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let forwarder = Arc::clone(&self.forwarder);
+        let answer = match caller.source {
+            Source::Client => reassignments::list(forwarder, &request, until).await?,
+            Source::Server { .. } => reassignments::list_led_here(&forwarder, &request)?,
+        };
+        Ok(answer)
+    }
+
+    pub async fn drain_broker(
+        &self,
+        caller: &Caller,
+        request: v1::DrainBrokerRequest,
+    ) -> Result<v1::DrainBrokerResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.drain_broker(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn unregister_broker(
+        &self,
+        caller: &Caller,
+        request: v1::UnregisterBrokerRequest,
+    ) -> Result<v1::UnregisterBrokerResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.unregister_broker(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn unregister_coordinator(
+        &self,
+        caller: &Caller,
+        request: v1::UnregisterCoordinatorRequest,
+    ) -> Result<v1::UnregisterCoordinatorResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.unregister_coordinator(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn add_voter(
+        &self,
+        caller: &Caller,
+        request: v1::AddVoterRequest,
+    ) -> Result<v1::AddVoterResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.local.controller.add_voter(request, time_left(until)).await
+    }
+
+    pub async fn remove_voter(
+        &self,
+        caller: &Caller,
+        request: v1::RemoveVoterRequest,
+    ) -> Result<v1::RemoveVoterResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.local.controller.remove_voter(request, time_left(until)).await
+    }
+
+    pub async fn list_set_aside(
+        &self,
+        caller: &Caller,
+        request: v1::ListSetAsideRequest,
+    ) -> Result<v1::ListSetAsideResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.local.controller.list_set_aside(request, time_left(until)).await
+    }
+
+    pub async fn restore_set_aside(
+        &self,
+        caller: &Caller,
+        request: v1::RestoreSetAsideRequest,
+    ) -> Result<v1::RestoreSetAsideResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.restore_set_aside(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn delete_set_aside(
+        &self,
+        caller: &Caller,
+        request: v1::DeleteSetAsideRequest,
+    ) -> Result<v1::DeleteSetAsideResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.local.controller.delete_set_aside(request, time_left(until)).await
+    }
+
+    pub async fn describe_features(
+        &self,
+        caller: &Caller,
+        request: v1::DescribeFeaturesRequest,
+    ) -> Result<v1::DescribeFeaturesResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.local.controller.describe_features(request, time_left(until)).await
+    }
+
+    pub async fn upgrade_features(
+        &self,
+        caller: &Caller,
+        request: v1::UpgradeFeaturesRequest,
+    ) -> Result<v1::UpgradeFeaturesResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.local.controller.upgrade_features(request, time_left(until)).await?;
+        // The version is 0 if the upgrade was only checked.
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+}

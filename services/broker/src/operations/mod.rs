@@ -1,0 +1,140 @@
+//! [`Operations`]: everything that a caller can ask a broker for, whatever protocol it uses (ADR 40).
+//!
+//! A front end decodes a request, calls an operation with a [`Caller`], and encodes the answer. It has no
+//! access to the parts behind the operations, so it cannot skip a check. Each operation checks the caller's
+//! rights, notes changes in the audit log, counts the memory of its answer, and removes from the answer what
+//! the caller may not see.
+
+mod admin;
+mod cluster;
+mod login;
+mod records;
+mod streams;
+mod table;
+mod transactions;
+mod users;
+
+use crate::access::{AccessControl, AnyRequest, CheckedRequest, FilteredAnswer, Passwords};
+use crate::byte_budget::Charge;
+use crate::caller::Caller;
+use crate::group::{Groups, options};
+use std::net::IpAddr;
+use std::sync::Arc;
+use thalweg_client::trace::Tracing;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+
+/// The operations of one broker.
+pub struct Operations {
+    admin: admin::Admin,
+    cluster: cluster::Cluster,
+    groups: Arc<Groups>,
+    records: records::Records,
+    transactions: transactions::TransactionCalls,
+    users: users::Users,
+}
+
+/// The answer of an operation.
+#[derive(Debug)]
+pub struct Answer<T> {
+    /// The answer itself.
+    pub message: T,
+    /// The memory that a large answer counts for. Keep it until the answer is sent.
+    pub charge: Option<Charge>,
+}
+
+impl<T: FilteredAnswer> From<T> for Answer<T> {
+    fn from(message: T) -> Answer<T> {
+        Answer { message, charge: None }
+    }
+}
+
+impl<T: FilteredAnswer> From<(T, Charge)> for Answer<T> {
+    fn from((message, charge): (T, Charge)) -> Answer<T> {
+        Answer { message, charge: Some(charge) }
+    }
+}
+
+impl Operations {
+    /// The operations on `groups` and on the parts that it is built from.
+    pub fn new(groups: Arc<Groups>, access: Arc<AccessControl>) -> Operations {
+        let (local, forwarder) = (|| Arc::clone(&groups.forwarder.local), || Arc::clone(&groups.forwarder));
+        Operations {
+            admin: admin::Admin { local: local(), forwarder: forwarder() },
+            cluster: cluster::Cluster(forwarder()),
+            records: records::Records(forwarder()),
+            transactions: transactions::TransactionCalls {
+                transactions: Arc::clone(&groups.transactions),
+                forwarder: forwarder(),
+            },
+            users: users::Users { local: local(), access, passwords: Passwords::default() },
+            groups,
+        }
+    }
+
+    /// Turns credentials into rights.
+    pub fn access_control(&self) -> &Arc<AccessControl> {
+        &self.users.access
+    }
+
+    /// How this broker traces calls.
+    pub fn tracing(&self) -> &Tracing {
+        self.groups.engine.replicas.tracing()
+    }
+
+    /// Exchanges a password for a token. The caller needs no credential.
+    pub async fn login(
+        &self,
+        address: Option<IpAddr>,
+        deadline: Option<Instant>,
+        request: v1::LoginRequest,
+    ) -> Result<v1::LoginResponse, ApiError> {
+        self.users.login(address, deadline, request).await
+    }
+
+    /// Replaces a password. The caller needs no credential but the old password.
+    pub async fn change_password(
+        &self,
+        address: Option<IpAddr>,
+        deadline: Option<Instant>,
+        request: v1::ChangePasswordRequest,
+    ) -> Result<v1::ChangePasswordResponse, ApiError> {
+        self.users.change_password(address, deadline, request).await
+    }
+
+    /// Warnings about the topics of a subscription that the caller may read and that do not exist.
+    pub fn missing_topics(&self, caller: &Caller, subscription: &v1::GroupSubscription) -> Vec<String> {
+        let may_read = |topic: &String| caller.access.may(Operation::Read, Resource::topic(topic));
+        match subscription.topics.iter().all(may_read) {
+            true => options::missing_topics(&self.groups, subscription),
+            false => Vec::new(),
+        }
+    }
+}
+
+/// Does the `work` for a request if the caller has the rights that it needs. `name` stands for the operation
+/// in the audit log.
+async fn checked<R, T, D, W>(
+    caller: &Caller,
+    name: &'static str,
+    request: R,
+    work: impl FnOnce(R) -> W,
+) -> Result<Answer<T>, ApiError>
+where
+    R: CheckedRequest + AnyRequest,
+    T: FilteredAnswer,
+    D: Into<Answer<T>>,
+    W: Future<Output = Result<D, ApiError>>,
+{
+    let access = &caller.access;
+    request.check(access)?;
+    let change = if request.is_change() { access.begin_change(name, &request) } else { None };
+    let outcome = work(request).await;
+    if let Some(change) = change {
+        change.end(outcome.as_ref().map(drop));
+    }
+    let mut answer: Answer<T> = outcome?.into();
+    answer.message.filter(access)?;
+    Ok(answer)
+}

@@ -1,0 +1,25 @@
+//! [`Writes`]: what writes to this broker's partitions need.
+
+use super::fence::SeenLeases;
+use crate::access::AccessControl;
+use crate::byte_budget::ByteBudget;
+use crate::config::BrokerConfig;
+use crate::transaction::Transactions;
+use std::sync::Arc;
+use thalweg_partition::Engine;
+
+/// What writes to this broker's partitions need.
+pub struct Writes {
+    /// The broker's configuration.
+    pub config: Arc<BrokerConfig>,
+    /// The partition engine.
+    pub engine: Arc<Engine>,
+    /// Limits the bytes of produce requests that are appended and not yet acknowledged.
+    pub in_flight: Arc<ByteBudget>,
+    /// Who may do what.
+    pub access: Arc<AccessControl>,
+    /// The transactions.
+    pub transactions: Arc<Transactions>,
+    /// The newest lease epochs that coordinators have written with.
+    pub leases: SeenLeases,
+}
