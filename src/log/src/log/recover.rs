@@ -131,7 +131,7 @@ pub(super) fn recover(
         }
         let next = segments.get(i + 1).map(|next| next.base());
         let size = segment.size();
-        let scan = scan(&segment, next, recovery_point, may_skip, &mut epochs)?;
+        let scan = scan(&segment, next, known, &mut epochs)?;
         report.scanned_segments += 1;
         end = scan.end;
         let is_last = i + 1 == segments.len();
@@ -269,10 +269,10 @@ pub(super) fn restore(
 fn scan(
     segment: &Segment,
     next_segment: Option<Offset>,
-    recovery_point: Offset,
-    may_skip: bool,
+    known: &RecoveryInput,
     epochs: &mut Vec<EpochStart>,
 ) -> Result<Scan, OpenError> {
+    let RecoveryInput { recovery_point, stable, may_skip, .. } = *known;
     let file = segment.open_file()?;
     let mut index = segment.new_index();
     let mut scan =
@@ -296,13 +296,17 @@ fn scan(
     loop {
         let next = batches.next();
         if let Some(doubted) = after_gap.take() {
-            match &next {
-                Ok(Some(batch)) if batch.header.base_offset < doubted.header.next_offset() => {
-                    scan.damage = Some(out_of_place(&doubted, scan.end));
-                    break;
-                }
-                _ => accept(&mut scan, &doubted),
+            let is_in_place = match &next {
+                Ok(Some(batch)) => batch.header.base_offset >= doubted.header.next_offset(),
+                // Nothing confirms the last batch of the log. With a wrong offset, this replica would look
+                // like the most complete one. If the gap is real, the batch is copied again.
+                _ => may_skip || next_segment.is_some() || doubted.header.next_offset() <= stable,
+            };
+            if !is_in_place {
+                scan.damage = Some(out_of_place(&doubted, scan.end));
+                break;
             }
+            accept(&mut scan, &doubted);
         }
         match next {
             Ok(None) => break,
