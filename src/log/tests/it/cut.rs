@@ -142,6 +142,16 @@ fn the_cut_records_stay_on_the_disk_but_are_not_used_after_the_repair() {
     assert_eq!(drop_damaged(&log), [5]);
 }
 
+/// No checksum covers the offset. With a higher one, the replica would look like the most complete one.
+#[test]
+fn a_last_batch_whose_offset_was_raised_does_not_move_the_end() {
+    let config = config(1 << 20, false);
+    let sim = killed(&config);
+    sim.flip_bit(&first_segment(), (RECORDS as u64 - 1) * batch_bytes() + 6, 2).unwrap();
+    let (_manager, log) = start(&sim, &config);
+    assert_eq!((log.log_end_offset(), log.known_end()), (Offset(RECORDS - 1), Offset(RECORDS)));
+}
+
 #[test]
 fn records_after_a_gap_survive_a_power_cut() {
     let config = config(1 << 20, false);
