@@ -158,6 +158,8 @@ impl Log {
                 }
                 // Recovery will not scan this segment, so its indexes must be stable too.
                 segment.sync_index(&*self.location.storage)?;
+                // After an error, the space stays reserved until the segment is deleted.
+                let _ = segment.release_reserved();
             }
             if active.take_dirty() { sync(&active) } else { Ok(()) }
         })();

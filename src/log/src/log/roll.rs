@@ -78,7 +78,7 @@ impl Log {
     fn replace_active(&self, appender: &mut Appender, config: &LogConfig) -> Result<(), StorageError> {
         let old = Arc::clone(&appender.active);
         let base = self.log_end_offset();
-        old.seal()?;
+        old.seal_without_waiting()?;
         // Take the snapshot before the first batch of the new segment, so that a restart replays at most one
         // segment. If a crash shortens the log, the next start deletes the snapshot, because it is above the
         // log's end.

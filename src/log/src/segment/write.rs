@@ -12,6 +12,8 @@ use thalweg_core::Offset;
 
 /// The largest size of a [tiny](Segment::is_tiny) segment, in bytes.
 const TINY_BYTES: u64 = 32 << 10;
+/// A disk writes a segment of this size in a few milliseconds.
+const LARGE_BYTES: u64 = 4 << 20;
 /// The size of a block in common file systems, in bytes.
 const BLOCK_BYTES: u64 = 4 << 10;
 
@@ -116,6 +118,18 @@ impl Segment {
     /// Closes the segment for appends: completes and stores the indexes, and releases reserved disk space.
     /// Can be repeated after an error.
     pub fn seal(&self) -> Result<(), StorageError> {
+        self.finish_index()?;
+        self.seal_without_index()
+    }
+
+    /// Like [`Segment::seal`], but a large segment keeps its reserved space. A file system writes the file's
+    /// unsynced bytes before it releases space, which can take seconds. Release it after the next sync.
+    pub fn seal_without_waiting(&self) -> Result<(), StorageError> {
+        self.finish_index()?;
+        if self.size() > LARGE_BYTES { self.store_aborts() } else { self.seal_without_index() }
+    }
+
+    fn finish_index(&self) -> Result<(), StorageError> {
         let io = |action, err| StorageError::io(action, &self.path(), err);
         // An index that is not loaded is already on disk. The index of an empty segment has no content.
         if let Some(index) = &mut *locked(&self.index)
@@ -124,7 +138,7 @@ impl Segment {
             index.finish(self.base);
             index.store(&*self.location.storage).map_err(|err| io("store the index of", err))?;
         }
-        self.seal_without_index()
+        Ok(())
     }
 
     /// Like [`Segment::seal`], but the offset and time indexes stay in memory.

@@ -1,7 +1,7 @@
 //! Many logs in several directories: their owners, creation and deletion.
 
 use crate::harness::{
-    EPOCH, NOW, manager_config, open, open_log, plain, produced, records_of, small, stamp, tp,
+    EPOCH, NOW, flush, manager_config, open, open_log, plain, produced, records_of, small, stamp, tp,
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -351,6 +351,20 @@ fn disk_space_is_reserved_only_after_the_first_block() {
     assert_eq!(sim.used_bytes() - empty, log.size_bytes());
     log.append_as_leader(&plain(1, 3_000), EPOCH, NOW).unwrap();
     assert!(sim.used_bytes() - empty >= thalweg_log::FIRST_RESERVE_BYTES);
+}
+
+#[test]
+fn a_large_closed_segment_keeps_its_reserved_space_until_it_is_synced() {
+    let (sim, storage) = sim();
+    let config = LogConfig { segment_bytes: 5 << 20, ..LogConfig::default() };
+    let manager = open(&storage, Path::new("/data"), &config).unwrap();
+    let log = open_log(&manager, &config).unwrap();
+    for size in [[100_000; 45].as_slice(), &[900_000]].concat() {
+        log.append_as_leader(&plain(1, size), EPOCH, NOW).unwrap();
+    }
+    let before = sim.used_bytes();
+    flush(&manager, &log);
+    assert!(sim.used_bytes() + 500_000 < before, "{} of {before}", sim.used_bytes());
 }
 
 #[test]
