@@ -4,12 +4,14 @@
 #   deploy/image                                        build thalweg:dev from target/release/thalweg
 #   docker compose -f deploy/compose.yaml up -d --wait
 #   thalweg cluster describe                            on this machine: brokers at ports 9292, 9293 and 9294
+#   kcat -b 127.0.0.1:9092 -L                           Kafka's protocol: ports 9092, 9093 and 9094
 #   http://localhost:3000                               dashboards; alerts are at http://localhost:9090
 #   docker compose -f deploy/compose.yaml cp otel-collector:/var/lib/otel/traces.json .
 #   docker compose -f deploy/compose.yaml down          stop; add -v to delete the volumes too
 #
 # Brokers advertise localhost, for clients on this machine. For clients in containers of this network:
 #   BROKER_1=broker-1:9292 BROKER_2=broker-2:9292 BROKER_3=broker-3:9292 docker compose ...
+# For Kafka's clients there, set KAFKA_1=broker-1:9092 and so on.
 
 name: thalweg
 
@@ -40,6 +42,7 @@ x-broker: &broker
   THALWEG_LISTEN: 0.0.0.0:9292
   THALWEG_METRICS_LISTEN: 0.0.0.0:9690
   THALWEG_INTERNAL_LISTEN: 0.0.0.0:9392
+  THALWEG_KAFKA_LISTEN: 0.0.0.0:9092
   THALWEG_CONTROLLERS: controller-1:9490,controller-2:9490,controller-3:9490
   THALWEG_DATA_DIR: /var/lib/thalweg
 
@@ -75,7 +78,8 @@ services:
       THALWEG_RACK: a
       THALWEG_ADVERTISE: ${BROKER_1:-localhost:9292}
       THALWEG_INTERNAL_ADVERTISE: broker-1:9392
-    ports: ["127.0.0.1:9292:9292"]
+      THALWEG_KAFKA_ADVERTISE: ${KAFKA_1:-127.0.0.1:9092}
+    ports: ["127.0.0.1:9292:9292", "127.0.0.1:9092:9092"]
     volumes: ["broker-1:/var/lib/thalweg"]
   broker-2:
     <<: *server
@@ -86,7 +90,8 @@ services:
       THALWEG_RACK: b
       THALWEG_ADVERTISE: ${BROKER_2:-localhost:9293}
       THALWEG_INTERNAL_ADVERTISE: broker-2:9392
-    ports: ["127.0.0.1:9293:9292"]
+      THALWEG_KAFKA_ADVERTISE: ${KAFKA_2:-127.0.0.1:9093}
+    ports: ["127.0.0.1:9293:9292", "127.0.0.1:9093:9092"]
     volumes: ["broker-2:/var/lib/thalweg"]
   broker-3:
     <<: *server
@@ -97,7 +102,8 @@ services:
       THALWEG_RACK: c
       THALWEG_ADVERTISE: ${BROKER_3:-localhost:9294}
       THALWEG_INTERNAL_ADVERTISE: broker-3:9392
-    ports: ["127.0.0.1:9294:9292"]
+      THALWEG_KAFKA_ADVERTISE: ${KAFKA_3:-127.0.0.1:9094}
+    ports: ["127.0.0.1:9294:9292", "127.0.0.1:9094:9092"]
     volumes: ["broker-3:/var/lib/thalweg"]
 
   coordinator-1:

@@ -131,6 +131,16 @@ class Cluster:
         result.check_returncode()
         return result.stdout
 
+    def kafka_bootstrap(self) -> str:
+        """Returns the addresses for Kafka's clients, separated by commas."""
+
+        def addresses() -> list[str]:
+            logs = "".join(server.log.read_text(errors="replace") for server in self.servers.values())
+            return re.findall(r"^Kafka's protocol on (.+)\n", logs, re.MULTILINE)
+
+        wait_until("a broker serves Kafka's protocol", addresses)
+        return ",".join(addresses())
+
     def json(self, arguments: str) -> Any:
         """Runs a command of Thalweg, and parses its output."""
         return json.loads(self.run(f"{arguments} --output json"))
@@ -147,13 +157,16 @@ def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Clu
 
 @contextmanager
 def separate(
-    binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False
+    binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False,
+    kafka: bool = False,
 ) -> Iterator[Cluster]:
     """Runs each server in its own process, with temporary data. The servers have names such as broker-1.
 
     A broker keeps its address through a restart. With `hidden`, it advertises an address that refuses connections.
+    With `kafka`, it has a port for Kafka's protocol, and topics are replicated by default.
     """
-    addresses = free_addresses(controllers + brokers)
+    addresses = free_addresses(controllers + 2 * brokers)
+    addresses, kafka_addresses = addresses[: controllers + brokers], addresses[controllers + brokers :]
     addresses, bootstrap = addresses[:controllers], addresses[controllers:]
     voters = ",".join(f"{node}@{address}" for node, address in enumerate(addresses, 1))
     client_of_controllers = ["--controllers", ",".join(addresses)]
@@ -169,6 +182,8 @@ def separate(
             return servers[name]
 
         replicas = [f"--{topic}-topic-replication-factor={min(brokers, 3)}" for topic in ("offsets", "transactions")]
+        if kafka:
+            replicas.append(f"--default-replication-factor={min(brokers, 3)}")
         for node, address in enumerate(addresses, 1):
             start("controller", node, "--listen", address, "--voters", voters, *replicas)
         for server in servers.values():
@@ -177,6 +192,8 @@ def separate(
             flags = ["--listen", address, "--internal-listen", "127.0.0.1:0", *client_of_controllers]
             if hidden:
                 flags += ["--advertise", stack.enter_context(closed_address())]
+            if kafka:
+                flags += ["--kafka-listen", kafka_addresses[node - 1]]
             start("broker", node, *flags).wait_ready()
         for node in range(1, coordinators + 1):
             start("coordinator", node, "--listen", "127.0.0.1:0", *client_of_controllers).wait_ready()

@@ -1,8 +1,21 @@
-//! The memory that answers of coordinators need, for callers that limit it.
+//! What the calls to coordinators and their answers cost, for callers that limit it.
 
+use crate::internal::v1::classic_call::Step;
+use crate::internal::v1::group_call::Call;
 use crate::internal::v1::group_reply::Reply;
 use crate::v1;
 use std::mem::size_of_val;
+
+impl Call {
+    /// Whether the coordinator may hold the call on purpose, until something happens in the group.
+    pub fn is_held(&self) -> bool {
+        match self {
+            Call::Heartbeat(heartbeat) => heartbeat.max_wait_ms() > 0,
+            Call::Classic(call) => matches!(call.step, Some(Step::Join(_) | Step::Sync(_))),
+            _ => false,
+        }
+    }
+}
 
 impl Reply {
     /// Whether the answer only returns state. Dropping such an answer is harmless, because the caller can ask
@@ -25,6 +38,7 @@ impl Reply {
     pub fn held_bytes(&self) -> usize {
         let entries = match self {
             Reply::Heartbeat(_) => 0,
+            Reply::Classic(answer) => size_of_val(answer.members.as_slice()),
             Reply::CommitOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::FetchOffsets(answer) => size_of_val(answer.offsets.as_slice()),
             Reply::ListGroups(answer) => size_of_val(answer.groups.as_slice()),

@@ -7,6 +7,7 @@
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process, by default 1 |
 //! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from. If unset, this test is skipped |
 
+mod kafka;
 mod load;
 mod old_clients;
 mod readers;
@@ -24,7 +25,7 @@ use times::Times;
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 8;
+const NEWEST: u64 = 9;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.
@@ -205,6 +206,8 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     let lowered = cluster.cli(&["cluster", "features", "upgrade", "--level", "1"]).run();
     assert_eq!(lowered.code, 1);
     assert!(lowered.stderr.contains("never lowered"), "{}", lowered.stderr);
+
+    kafka::gets_the_port(&mut cluster);
 
     // Restart everything once more, with the new level in the controllers' storage.
     for id in cluster.controller_ids() {

@@ -38,7 +38,7 @@ pub fn dialer() -> Dialer {
 
 /// Opens a connection. The simulated network refuses unreachable addresses at once. A real network would not
 /// answer, so this waits for the caller's timeout.
-async fn connect(endpoint: String) -> io::Result<TcpStream> {
+pub async fn connect(endpoint: String) -> io::Result<TcpStream> {
     let begun = Instant::now();
     let opened = TcpStream::connect(endpoint).await;
     if opened.is_err() && begun.elapsed() < Duration::from_millis(1) {

@@ -69,6 +69,8 @@ pub struct Plan {
     pub groups: bool,
     /// Whether there are coordinators and transactions.
     pub transactions: bool,
+    /// Whether there are clients with Kafka's protocol. Access control is off then.
+    pub kafka: bool,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,
     /// Whether the digest includes every network message. This is slower.
@@ -90,6 +92,7 @@ impl Plan {
             kinds: FaultKind::ALL.to_vec(),
             groups: true,
             transactions: true,
+            kafka: false,
             planted: None,
             trace_network: false,
         }
@@ -108,7 +111,9 @@ impl Plan {
         };
         // Some runs have no groups, which takes half the time. Every profile has runs with transactions.
         let (groups, transactions) = (seed % 3 != 1, (seed + seed / 6).is_multiple_of(2));
-        Plan { profile, kinds, groups, transactions, ..Plan::new(seed) }
+        // The period has no common factor with the others, so this meets every profile.
+        let kafka = matches!(seed % 5, 2 | 4);
+        Plan { profile, kinds, groups, transactions, kafka, ..Plan::new(seed) }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -139,6 +144,7 @@ impl Plan {
             kinds,
             groups,
             transactions,
+            kafka,
             planted,
             trace_network,
         } = self;
@@ -146,7 +152,7 @@ impl Plan {
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "planted": planted, "trace_network": trace_network,
+            "kafka": kafka, "planted": planted, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -167,6 +173,7 @@ impl Plan {
                 .collect::<Option<_>>()?,
             groups: value["groups"].as_bool()?,
             transactions: value["transactions"].as_bool()?,
+            kafka: value["kafka"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
             trace_network: value["trace_network"].as_bool()?,
         })

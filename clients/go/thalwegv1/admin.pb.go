@@ -336,9 +336,13 @@ type CreateTopicResult struct {
 	// The created topic.
 	Topic *Topic `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Why the topic was not created.
-	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// How many partitions the topic has, or would have without `validate_only`. 0 with an error.
+	PartitionCount int32 `protobuf:"varint,4,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	// How many replicas its first partition has, or would have without `validate_only`. 0 with an error.
+	ReplicationFactor int32 `protobuf:"varint,5,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CreateTopicResult) Reset() {
@@ -390,6 +394,20 @@ func (x *CreateTopicResult) GetError() *Error {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *CreateTopicResult) GetPartitionCount() int32 {
+	if x != nil {
+		return x.PartitionCount
+	}
+	return 0
+}
+
+func (x *CreateTopicResult) GetReplicationFactor() int32 {
+	if x != nil {
+		return x.ReplicationFactor
+	}
+	return 0
 }
 
 // Topics to delete.
@@ -3754,11 +3772,13 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"broker_ids\x18\x01 \x03(\x05R\tbrokerIds\"z\n" +
 	"\x14CreateTopicsResponse\x127\n" +
 	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.CreateTopicResultR\aresults\x12)\n" +
-	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"y\n" +
+	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"\xd1\x01\n" +
 	"\x11CreateTopicResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x05topic\x18\x02 \x01(\v2\x11.thalweg.v1.TopicR\x05topic\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"P\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12'\n" +
+	"\x0fpartition_count\x18\x04 \x01(\x05R\x0epartitionCount\x12-\n" +
+	"\x12replication_factor\x18\x05 \x01(\x05R\x11replicationFactor\"P\n" +
 	"\x13DeleteTopicsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12#\n" +
 	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\"z\n" +

@@ -464,9 +464,11 @@ type Broker struct {
 	DrainOffline uint32 `protobuf:"varint,11,opt,name=drain_offline,json=drainOffline,proto3" json:"drain_offline,omitempty"`
 	// For a draining broker: the number of replicas that cannot move, because another replica of the partition
 	// is on a broker that is down. Only in DescribeCluster.
-	DrainWaiting  uint32 `protobuf:"varint,12,opt,name=drain_waiting,json=drainWaiting,proto3" json:"drain_waiting,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DrainWaiting uint32 `protobuf:"varint,12,opt,name=drain_waiting,json=drainWaiting,proto3" json:"drain_waiting,omitempty"`
+	// Where clients with Kafka's protocol reach the broker, as host:port. Empty if it has no such port.
+	KafkaEndpoints []string `protobuf:"bytes,13,rep,name=kafka_endpoints,json=kafkaEndpoints,proto3" json:"kafka_endpoints,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Broker) Reset() {
@@ -581,6 +583,13 @@ func (x *Broker) GetDrainWaiting() uint32 {
 		return x.DrainWaiting
 	}
 	return 0
+}
+
+func (x *Broker) GetKafkaEndpoints() []string {
+	if x != nil {
+		return x.KafkaEndpoints
+	}
+	return nil
 }
 
 // A coordinator. Coordinators serve consumer groups.
@@ -1270,7 +1279,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"GroupsWait\x12\x18\n" +
 	"\abrokers\x18\x01 \x01(\rR\abrokers\x12%\n" +
-	"\x0eneeded_brokers\x18\x02 \x01(\rR\rneededBrokers\"\xef\x02\n" +
+	"\x0eneeded_brokers\x18\x02 \x01(\rR\rneededBrokers\"\x98\x03\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x1a\n" +
 	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12\x12\n" +
@@ -1284,7 +1293,8 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x13drain_nowhere_to_go\x18\n" +
 	" \x01(\rR\x10drainNowhereToGo\x12#\n" +
 	"\rdrain_offline\x18\v \x01(\rR\fdrainOffline\x12#\n" +
-	"\rdrain_waiting\x18\f \x01(\rR\fdrainWaiting\"\xb8\x01\n" +
+	"\rdrain_waiting\x18\f \x01(\rR\fdrainWaiting\x12'\n" +
+	"\x0fkafka_endpoints\x18\r \x03(\tR\x0ekafkaEndpoints\"\xb8\x01\n" +
 	"\vCoordinator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x1a\n" +
 	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12\x12\n" +

@@ -3131,7 +3131,9 @@ type ListedGroup struct {
 	// The state of the group.
 	State GroupState `protobuf:"varint,2,opt,name=state,proto3,enum=thalweg.v1.GroupState" json:"state,omitempty"`
 	// The number of members.
-	Members       uint32 `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
+	Members uint32 `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
+	// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
+	ProtocolType  string `protobuf:"bytes,4,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3185,6 +3187,13 @@ func (x *ListedGroup) GetMembers() uint32 {
 		return x.Members
 	}
 	return 0
+}
+
+func (x *ListedGroup) GetProtocolType() string {
+	if x != nil {
+		return x.ProtocolType
+	}
+	return ""
 }
 
 // The groups to describe.
@@ -3363,7 +3372,9 @@ type GroupDescription struct {
 	// The members, ordered by id.
 	Members []*GroupMember `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	// The partitions that have a committed offset or belong to a member, ordered by topic and partition.
-	Partitions    []*GroupPartition `protobuf:"bytes,9,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*GroupPartition `protobuf:"bytes,9,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
+	ProtocolType  string `protobuf:"bytes,10,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3461,6 +3472,13 @@ func (x *GroupDescription) GetPartitions() []*GroupPartition {
 	return nil
 }
 
+func (x *GroupDescription) GetProtocolType() string {
+	if x != nil {
+		return x.ProtocolType
+	}
+	return ""
+}
+
 // A member of a group.
 type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3483,8 +3501,14 @@ type GroupMember struct {
 	Target []*TopicPartitions `protobuf:"bytes,8,rep,name=target,proto3" json:"target,omitempty"`
 	// Whether `subscription` is shortened.
 	SubscriptionTruncated bool `protobuf:"varint,9,opt,name=subscription_truncated,json=subscriptionTruncated,proto3" json:"subscription_truncated,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// With Kafka's classic protocol: what the member has sent when it joined. With access control, only
+	// super users get it.
+	ClassicMetadata []byte `protobuf:"bytes,10,opt,name=classic_metadata,json=classicMetadata,proto3" json:"classic_metadata,omitempty"`
+	// With Kafka's classic protocol: what the leader has assigned to the member. With access control, only
+	// super users get it.
+	ClassicAssignment []byte `protobuf:"bytes,11,opt,name=classic_assignment,json=classicAssignment,proto3" json:"classic_assignment,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GroupMember) Reset() {
@@ -3578,6 +3602,20 @@ func (x *GroupMember) GetSubscriptionTruncated() bool {
 		return x.SubscriptionTruncated
 	}
 	return false
+}
+
+func (x *GroupMember) GetClassicMetadata() []byte {
+	if x != nil {
+		return x.ClassicMetadata
+	}
+	return nil
+}
+
+func (x *GroupMember) GetClassicAssignment() []byte {
+	if x != nil {
+		return x.ClassicAssignment
+	}
+	return nil
 }
 
 // The state of a group in one partition.
@@ -4400,11 +4438,12 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\rallow_partial\x18\x02 \x01(\bR\fallowPartial\"l\n" +
 	"\x12ListGroupsResponse\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.thalweg.v1.ListedGroupR\x06groups\x12%\n" +
-	"\x0emissing_shards\x18\x02 \x03(\x05R\rmissingShards\"p\n" +
+	"\x0emissing_shards\x18\x02 \x03(\x05R\rmissingShards\"\x95\x01\n" +
 	"\vListedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x18\n" +
-	"\amembers\x18\x03 \x01(\rR\amembers\"4\n" +
+	"\amembers\x18\x03 \x01(\rR\amembers\x12#\n" +
+	"\rprotocol_type\x18\x04 \x01(\tR\fprotocolType\"4\n" +
 	"\x15DescribeGroupsRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\tR\bgroupIds\"I\n" +
 	"\x16DescribeGroupsResponse\x12/\n" +
@@ -4412,7 +4451,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\vGroupResult\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x122\n" +
 	"\x05group\x18\x02 \x01(\v2\x1c.thalweg.v1.GroupDescriptionR\x05group\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x8c\x03\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xb1\x03\n" +
 	"\x10GroupDescription\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x1f\n" +
@@ -4425,7 +4464,9 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\amembers\x18\b \x03(\v2\x17.thalweg.v1.GroupMemberR\amembers\x12:\n" +
 	"\n" +
 	"partitions\x18\t \x03(\v2\x1a.thalweg.v1.GroupPartitionR\n" +
-	"partitions\"\x87\x03\n" +
+	"partitions\x12#\n" +
+	"\rprotocol_type\x18\n" +
+	" \x01(\tR\fprotocolType\"\xe1\x03\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -4436,7 +4477,10 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\fsubscription\x18\x06 \x01(\v2\x1d.thalweg.v1.GroupSubscriptionR\fsubscription\x127\n" +
 	"\bassigned\x18\a \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\bassigned\x123\n" +
 	"\x06target\x18\b \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06target\x125\n" +
-	"\x16subscription_truncated\x18\t \x01(\bR\x15subscriptionTruncated\"\x9f\x02\n" +
+	"\x16subscription_truncated\x18\t \x01(\bR\x15subscriptionTruncated\x12)\n" +
+	"\x10classic_metadata\x18\n" +
+	" \x01(\fR\x0fclassicMetadata\x12-\n" +
+	"\x12classic_assignment\x18\v \x01(\fR\x11classicAssignment\"\x9f\x02\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12.\n" +

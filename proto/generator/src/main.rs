@@ -27,6 +27,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/group.proto",
     "thalweg/v1/transaction.proto",
     "thalweg/internal/v1/controller.proto",
+    "thalweg/internal/v1/classic.proto",
     "thalweg/internal/v1/coordinator.proto",
     "thalweg/internal/v1/group_log.proto",
     "thalweg/internal/v1/raft.proto",

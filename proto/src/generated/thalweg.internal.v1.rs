@@ -48,6 +48,9 @@ pub struct RegisterBrokerRequest {
     /// Whether the broker refuses clients without a credential and rights.
     #[prost(bool, tag = "11")]
     pub requires_access: bool,
+    /// Where Kafka's clients reach the broker, as host:port, for each of its ports with that protocol.
+    #[prost(string, repeated, tag = "12")]
+    pub kafka_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result of the registration.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2283,6 +2286,208 @@ pub mod controller_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A step of a member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicCall {
+    /// The group.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The member's id. Empty if it has none yet, or if only its instance id is named.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The instance id of a static member.
+    #[prost(string, tag = "3")]
+    pub instance_id: ::prost::alloc::string::String,
+    /// The generation that the member knows. Not used to join or to leave.
+    #[prost(int32, tag = "4")]
+    pub generation: i32,
+    /// What the member does.
+    #[prost(oneof = "classic_call::Step", tags = "5, 6, 7, 8")]
+    pub step: ::core::option::Option<classic_call::Step>,
+}
+/// Nested message and enum types in `ClassicCall`.
+pub mod classic_call {
+    /// What the member does.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Step {
+        /// Takes part in the next round. The answer waits for the other members.
+        #[prost(message, tag = "5")]
+        Join(super::ClassicJoin),
+        /// Asks for its assignment. The answer waits for the leader.
+        #[prost(message, tag = "6")]
+        Sync(super::ClassicSync),
+        /// Stays in the group.
+        #[prost(message, tag = "7")]
+        Heartbeat(super::ClassicHeartbeat),
+        /// Leaves the group.
+        #[prost(message, tag = "8")]
+        Leave(super::ClassicLeave),
+    }
+}
+/// A member that joins.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicJoin {
+    /// The id that a member without one gets. It stays the same if the broker repeats the call.
+    #[prost(string, tag = "1")]
+    pub new_member_id: ::prost::alloc::string::String,
+    /// Whether a new member first gets its id, and joins again with it.
+    #[prost(bool, tag = "2")]
+    pub confirms_member_id: bool,
+    /// Whether the member understands skip_assignment.
+    #[prost(bool, tag = "3")]
+    pub can_skip_assignment: bool,
+    /// The name that the client has given itself.
+    #[prost(string, tag = "4")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The member is removed if it is silent for this many milliseconds.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+    /// How many milliseconds the member may take to join a round.
+    #[prost(uint32, tag = "6")]
+    pub rebalance_timeout_ms: u32,
+    /// The kind of the member, such as "consumer".
+    #[prost(string, tag = "7")]
+    pub protocol_type: ::prost::alloc::string::String,
+    /// The member's protocols with their metadata, the preferred one first.
+    #[prost(message, repeated, tag = "8")]
+    pub protocols: ::prost::alloc::vec::Vec<NamedBytes>,
+}
+/// A member that asks for its assignment.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicSync {
+    /// The protocol type that the member expects. Empty: it is not compared.
+    #[prost(string, tag = "1")]
+    pub protocol_type: ::prost::alloc::string::String,
+    /// The protocol that the member expects. Empty: it is not compared.
+    #[prost(string, tag = "2")]
+    pub protocol: ::prost::alloc::string::String,
+    /// From the leader: the assignments, named by the members' ids.
+    #[prost(message, repeated, tag = "3")]
+    pub assignments: ::prost::alloc::vec::Vec<NamedBytes>,
+}
+/// A member that stays.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicHeartbeat {}
+/// A member that leaves.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicLeave {}
+/// Bytes that only the members understand.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedBytes {
+    /// What they belong to.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+/// The answer to a step. A heartbeat and a leave have only the first field.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClassicReply {
+    /// Why the step is refused.
+    #[prost(enumeration = "ClassicRefusal", tag = "1")]
+    pub refusal: i32,
+    /// The kind of the members.
+    #[prost(string, tag = "2")]
+    pub protocol_type: ::prost::alloc::string::String,
+    /// The protocol that the members use.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// After a join: the number of the generation.
+    #[prost(int32, tag = "4")]
+    pub generation: i32,
+    /// After a join: the member's id.
+    #[prost(string, tag = "5")]
+    pub member_id: ::prost::alloc::string::String,
+    /// After a join: the id of the member that computes the assignments.
+    #[prost(string, tag = "6")]
+    pub leader: ::prost::alloc::string::String,
+    /// After a join: whether the leader must not compute assignments.
+    #[prost(bool, tag = "7")]
+    pub skip_assignment: bool,
+    /// After the leader's join: all members.
+    #[prost(message, repeated, tag = "8")]
+    pub members: ::prost::alloc::vec::Vec<ClassicMember>,
+    /// After a sync: the member's assignment.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub assignment: ::prost::bytes::Bytes,
+}
+/// A member, as the leader sees it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClassicMember {
+    /// Its id.
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    /// The instance id of a static member.
+    #[prost(string, tag = "2")]
+    pub instance_id: ::prost::alloc::string::String,
+    /// What it has sent for the chosen protocol.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub metadata: ::prost::bytes::Bytes,
+}
+/// Why a step is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClassicRefusal {
+    /// It is not refused.
+    Unspecified = 0,
+    /// The member is not in the group.
+    UnknownMember = 1,
+    /// The member has missed a round.
+    IllegalGeneration = 2,
+    /// A new round has begun.
+    RebalanceInProgress = 3,
+    /// Another process has taken over the instance id.
+    FencedInstance = 4,
+    /// The member has no protocol that all others have.
+    InconsistentProtocol = 5,
+    /// The member must join again with its new id.
+    MemberIdRequired = 6,
+    /// The coordinator does not allow this session timeout.
+    InvalidSessionTimeout = 7,
+    /// The group or its shard has no room for the member.
+    GroupFull = 8,
+    /// The assignments are too large to be stored.
+    TooLarge = 9,
+}
+impl ClassicRefusal {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLASSIC_REFUSAL_UNSPECIFIED",
+            Self::UnknownMember => "CLASSIC_REFUSAL_UNKNOWN_MEMBER",
+            Self::IllegalGeneration => "CLASSIC_REFUSAL_ILLEGAL_GENERATION",
+            Self::RebalanceInProgress => "CLASSIC_REFUSAL_REBALANCE_IN_PROGRESS",
+            Self::FencedInstance => "CLASSIC_REFUSAL_FENCED_INSTANCE",
+            Self::InconsistentProtocol => "CLASSIC_REFUSAL_INCONSISTENT_PROTOCOL",
+            Self::MemberIdRequired => "CLASSIC_REFUSAL_MEMBER_ID_REQUIRED",
+            Self::InvalidSessionTimeout => "CLASSIC_REFUSAL_INVALID_SESSION_TIMEOUT",
+            Self::GroupFull => "CLASSIC_REFUSAL_GROUP_FULL",
+            Self::TooLarge => "CLASSIC_REFUSAL_TOO_LARGE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLASSIC_REFUSAL_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLASSIC_REFUSAL_UNKNOWN_MEMBER" => Some(Self::UnknownMember),
+            "CLASSIC_REFUSAL_ILLEGAL_GENERATION" => Some(Self::IllegalGeneration),
+            "CLASSIC_REFUSAL_REBALANCE_IN_PROGRESS" => Some(Self::RebalanceInProgress),
+            "CLASSIC_REFUSAL_FENCED_INSTANCE" => Some(Self::FencedInstance),
+            "CLASSIC_REFUSAL_INCONSISTENT_PROTOCOL" => Some(Self::InconsistentProtocol),
+            "CLASSIC_REFUSAL_MEMBER_ID_REQUIRED" => Some(Self::MemberIdRequired),
+            "CLASSIC_REFUSAL_INVALID_SESSION_TIMEOUT" => {
+                Some(Self::InvalidSessionTimeout)
+            }
+            "CLASSIC_REFUSAL_GROUP_FULL" => Some(Self::GroupFull),
+            "CLASSIC_REFUSAL_TOO_LARGE" => Some(Self::TooLarge),
+            _ => None,
+        }
+    }
+}
 /// The markers to write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteMarkersRequest {
@@ -2853,7 +3058,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -2916,6 +3121,9 @@ pub mod group_call {
         /// Lists the transactions that have offsets in one shard of __consumer_offsets.
         #[prost(message, tag = "29")]
         ListOffsetTransactions(super::ListOffsetTransactions),
+        /// A step of a member with Kafka's classic protocol.
+        #[prost(message, tag = "30")]
+        Classic(super::ClassicCall),
     }
 }
 /// Cancels a call.
@@ -2951,7 +3159,7 @@ pub struct GroupReply {
     /// The answer.
     #[prost(
         oneof = "group_reply::Reply",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub reply: ::core::option::Option<group_reply::Reply>,
 }
@@ -3011,6 +3219,9 @@ pub mod group_reply {
         /// The answer to list_offset_transactions.
         #[prost(message, tag = "29")]
         ListOffsetTransactions(super::ListOffsetTransactionsReply),
+        /// The answer to classic.
+        #[prost(message, tag = "30")]
+        Classic(super::ClassicReply),
     }
 }
 /// Generated client implementations.

@@ -4947,6 +4947,12 @@ pub struct CreateTopicResult {
     /// Why the topic was not created.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
+    /// How many partitions the topic has, or would have without `validate_only`. 0 with an error.
+    #[prost(int32, tag = "4")]
+    pub partition_count: i32,
+    /// How many replicas its first partition has, or would have without `validate_only`. 0 with an error.
+    #[prost(int32, tag = "5")]
+    pub replication_factor: i32,
 }
 /// Topics to delete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7700,6 +7706,9 @@ pub struct Broker {
     /// is on a broker that is down. Only in DescribeCluster.
     #[prost(uint32, tag = "12")]
     pub drain_waiting: u32,
+    /// Where clients with Kafka's protocol reach the broker, as host:port. Empty if it has no such port.
+    #[prost(string, repeated, tag = "13")]
+    pub kafka_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A coordinator. Coordinators serve consumer groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9147,6 +9156,9 @@ pub struct ListedGroup {
     /// The number of members.
     #[prost(uint32, tag = "3")]
     pub members: u32,
+    /// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
+    #[prost(string, tag = "4")]
+    pub protocol_type: ::prost::alloc::string::String,
 }
 /// The groups to describe.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9205,6 +9217,9 @@ pub struct GroupDescription {
     /// The partitions that have a committed offset or belong to a member, ordered by topic and partition.
     #[prost(message, repeated, tag = "9")]
     pub partitions: ::prost::alloc::vec::Vec<GroupPartition>,
+    /// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
+    #[prost(string, tag = "10")]
+    pub protocol_type: ::prost::alloc::string::String,
 }
 /// A member of a group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9237,6 +9252,14 @@ pub struct GroupMember {
     /// Whether `subscription` is shortened.
     #[prost(bool, tag = "9")]
     pub subscription_truncated: bool,
+    /// With Kafka's classic protocol: what the member has sent when it joined. With access control, only
+    /// super users get it.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub classic_metadata: ::prost::bytes::Bytes,
+    /// With Kafka's classic protocol: what the leader has assigned to the member. With access control, only
+    /// super users get it.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub classic_assignment: ::prost::bytes::Bytes,
 }
 /// The state of a group in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -60,13 +60,32 @@ pub struct BrokerConfig {
     pub tls: Option<ServerTls>,
     /// Who may do what. Default: everyone may do everything.
     pub access: AccessConfig,
+    /// The port for Kafka's protocol. Default: there is none.
+    pub kafka: Option<KafkaConfig>,
+}
+
+/// A port for Kafka's protocol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KafkaConfig {
+    /// The address to listen on. Port 0 takes a free port.
+    pub listen: SocketAddr,
+    /// Whether a free port is taken if that of `listen` is in use.
+    pub or_free_port: bool,
+    /// The `host:port` that Kafka's clients are told to connect to. Default: the host of
+    /// [`BrokerConfig::advertise`] with the port of the listener, or the address of the listener.
+    pub advertise: Option<String>,
+    /// Whether a topic is created when a client asks for it and allows that.
+    pub auto_create_topics: bool,
 }
 
 impl BrokerConfig {
     /// What makes the broker unsafe in an open network, one sentence each. None if only this machine can
     /// reach it.
     pub fn security_warnings(&self) -> Vec<&'static str> {
-        if self.listen.ip().is_loopback() && self.internal_listen.ip().is_loopback() {
+        let mut ports = [self.listen, self.internal_listen]
+            .into_iter()
+            .chain(self.kafka.as_ref().map(|kafka| kafka.listen));
+        if ports.all(|port| port.ip().is_loopback()) {
             return Vec::new();
         }
         let unencrypted = match &self.tls {
@@ -103,6 +122,7 @@ impl BrokerConfig {
             server: ServerConfig::default(),
             tls: None,
             access: AccessConfig::default(),
+            kafka: None,
         }
     }
 
@@ -123,6 +143,17 @@ impl BrokerConfig {
         }
         if let Some(bad) = self.internal_advertise.iter().find(|address| !HostPort::is_valid(address)) {
             return wrong("internal_advertise", format!("{bad:?} is not host:port"));
+        }
+        if let Some(bad) =
+            self.kafka.iter().flat_map(|kafka| &kafka.advertise).find(|address| !HostPort::is_valid(address))
+        {
+            return wrong("kafka.advertise", format!("{bad:?} is not host:port"));
+        }
+        if self.kafka.is_some() && self.access.mode != AccessMode::Off {
+            return wrong(
+                "kafka",
+                "Kafka's protocol has no authentication yet, so it needs access control to be off".to_owned(),
+            );
         }
         if self.data_dirs.is_empty() {
             return wrong("data_dirs", "name at least one folder".to_owned());

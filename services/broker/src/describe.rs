@@ -32,6 +32,7 @@ pub fn broker(broker: &BrokerRegistration) -> v1::Broker {
         drain_nowhere_to_go: 0,
         drain_offline: 0,
         drain_waiting: 0,
+        kafka_endpoints: broker.kafka_endpoints.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -254,6 +255,7 @@ mod tests {
             clean_shutdown_epoch: None,
             damaged: false,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         }));
         let Response::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };
         propose(Command::UnfenceBroker(BrokerRef { id, epoch }));

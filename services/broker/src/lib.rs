@@ -2,7 +2,7 @@
 //! (`thalweg-partition`).
 //!
 //! ```text
-//!   grpc (decode, call, encode) ─► operations (rights, audit)
+//!   grpc, kafka (decode, encode)─► operations (rights, audit)
 //!                                    ├─► produce, read ─► thalweg-partition (replicas, replication, logs)
 //!                                    ├─► forward (to the leaders of partitions on other brokers)
 //!                                    └─► group, transaction ─► coordinator (calls to the coordinators)
@@ -25,6 +25,7 @@ mod forward;
 mod group;
 mod grpc;
 mod ignored;
+mod kafka;
 mod local;
 mod map_frames;
 mod member_streams;
@@ -48,6 +49,6 @@ pub use broker::{
     Broker, BrokerError, BrokerHandle, BrokerSeams, Port, ServeError, StartError, WallClock, serve,
 };
 pub use config::{
-    BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, ReplicationConfig,
+    BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, KafkaConfig, ReplicationConfig,
 };
 pub use thalweg_partition::replicas;

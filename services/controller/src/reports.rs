@@ -81,6 +81,7 @@ mod tests {
             clean_shutdown_epoch: None,
             damaged: false,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         }));
         let broker = BrokerRef { id: BrokerId(1), epoch: registered.broker(BrokerId(1)).unwrap().epoch };
         let alive = run(Command::UnfenceBroker(broker));

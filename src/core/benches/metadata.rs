@@ -42,6 +42,7 @@ fn cluster() -> MetadataImage {
                 clean_shutdown_epoch: None,
                 damaged: false,
                 requires_access: false,
+                kafka_endpoints: Vec::new(),
             }),
         );
         let registered = broker(&image, id);

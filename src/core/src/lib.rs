@@ -17,6 +17,7 @@ mod msgpack;
 pub mod partitioner;
 pub mod planted;
 pub mod replication;
+pub mod stored_read;
 pub mod time;
 pub mod topic_changes;
 pub mod transaction;

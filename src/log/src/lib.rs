@@ -47,6 +47,7 @@ pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_
 pub use disk_space::DiskSpaceState;
 pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
+pub use index::aborted::AbortedTransaction;
 pub use log::{
     Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, ReadBound,
     RecoveryReport, SegmentRepair, TailRead, TailReader,

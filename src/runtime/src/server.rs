@@ -15,6 +15,8 @@ mod connection;
 mod grpc;
 mod health;
 pub(crate) mod linger;
+mod log_limit;
+mod plain;
 mod preface;
 pub(crate) mod refusals;
 mod routes;
@@ -34,5 +36,7 @@ pub use config::{
 pub use connection::RequestConnection;
 pub use grpc::{BuildError, Drained, GrpcServer, GrpcServerBuilder};
 pub use health::HealthHandle;
+pub use log_limit::LogLimit;
+pub use plain::{Accepted, serve_connections};
 pub use routes::Routes;
 pub use windows::MIN_CONNECTION_WINDOW;

@@ -20,6 +20,8 @@ use tokio::time::sleep;
 
 /// Port for clients.
 pub const PUBLIC_PORT: u16 = 9092;
+/// Port for clients with Kafka's protocol.
+pub const KAFKA_PORT: u16 = 9094;
 /// Port for other services.
 pub const INTERNAL_PORT: u16 = 9093;
 /// Time until a process that has ended by itself is started again, as a cluster manager does.
@@ -31,6 +33,8 @@ pub struct BrokerNode {
     id: i32,
     name: String,
     controllers: Vec<String>,
+    /// Whether it has a port for Kafka's protocol, and so no access control.
+    has_kafka: bool,
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
     running: Rc<RefCell<Option<Running>>>,
@@ -71,12 +75,13 @@ impl Clock for SimClock {
 
 impl BrokerNode {
     /// Creates a broker with an empty disk.
-    pub fn new(id: i32, name: String, controllers: Vec<String>, seed: u64) -> BrokerNode {
+    pub fn new(id: i32, name: String, controllers: Vec<String>, has_kafka: bool, seed: u64) -> BrokerNode {
         let disk = Rc::new(RefCell::new(SimStorage::new(seed)));
         BrokerNode {
             id,
             name,
             controllers,
+            has_kafka,
             disk,
             clock: SimClock::default(),
             running: Rc::default(),
@@ -136,7 +141,7 @@ impl BrokerNode {
         let mut config =
             BrokerConfig::new(BrokerId(self.id), self.controllers.clone(), vec![PathBuf::from("/data")]);
         config.access = AccessConfig {
-            mode: AccessMode::Required,
+            mode: if self.has_kafka { AccessMode::Off } else { AccessMode::Required },
             super_users: Vec::new(),
             oidc: None,
             ignores_other_brokers: false,
@@ -151,6 +156,7 @@ impl BrokerNode {
             Ok::<Port, String>(Port { incoming, address: (ADDRESS, number).into() })
         };
         let seams = BrokerSeams {
+            kafka: if self.has_kafka { Some(port(KAFKA_PORT).await?) } else { None },
             clock: Arc::new(self.clock.clone()),
             storage: Arc::new(self.disk()),
             dialer: net::dialer(),

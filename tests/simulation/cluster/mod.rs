@@ -81,7 +81,7 @@ impl Cluster {
         let mut brokers = BTreeMap::new();
         for id in 1..=plan.brokers {
             let name = format!("broker-{id}");
-            let node = BrokerNode::new(id as i32, name.clone(), endpoints.clone(), dice.next());
+            let node = BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
             brokers.insert(name.clone(), node.clone());
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Broker);
@@ -103,6 +103,9 @@ impl Cluster {
                 groups: plan.groups,
                 transactions: plan.transactions,
                 recreated_topic: plan.recreates_topics(),
+                kafka: plan
+                    .kafka
+                    .then(|| brokers.keys().map(|name| format!("{name}:{}", broker::KAFKA_PORT)).collect()),
                 restores: plan.profile == Profile::Restores,
                 index,
             };
@@ -239,13 +242,24 @@ struct Work {
     recreated_topic: bool,
     /// Whether controllers are lost or restored.
     restores: bool,
+    /// The addresses for Kafka's protocol, if the brokers serve it.
+    kafka: Option<Vec<String>>,
     index: usize,
 }
 
 impl Work {
     async fn run(self) -> turmoil::Result {
-        let Work { run_state, bootstrap, brokers, groups, transactions, recreated_topic, restores, index } =
-            self;
+        let Work {
+            run_state,
+            bootstrap,
+            brokers,
+            groups,
+            transactions,
+            recreated_topic,
+            restores,
+            kafka,
+            index,
+        } = self;
         let (first, nodes, brokers) = (index == 1, brokers.clone(), brokers.len());
         if first {
             workload::create_topics(&run_state, &bootstrap, brokers, transactions).await;
@@ -261,12 +275,20 @@ impl Work {
         let mut others = Vec::new();
         if first && restores {
             tokio::task::spawn_local(workload::restore_topics(Rc::clone(&run_state), bootstrap.clone()));
-        } else if first {
+        } else if first && kafka.is_none() {
             let rights = workload::rights::change_and_use(Rc::clone(&run_state), bootstrap.clone(), nodes);
             others.push(tokio::task::spawn_local(rights));
         }
         if transactions {
             others.extend(workload::transactions::start(&run_state, &bootstrap, index));
+        }
+        if let Some(brokers) = &kafka {
+            // While a topic is set aside, it has no offsets, and a classic member would start again.
+            let has_group = groups && !restores;
+            if has_group && first {
+                workload::watch_classic_group(&run_state, &bootstrap);
+            }
+            others.extend(workload::kafka::start(&run_state, brokers, has_group, transactions));
         }
         if recreated_topic {
             let (run_state, bootstrap) = (|| Rc::clone(&run_state), || bootstrap.clone());

@@ -4,6 +4,7 @@ mod admin;
 mod api;
 mod drain;
 mod group;
+pub mod kafka;
 mod produce;
 pub mod read;
 pub mod recreated_topic;
@@ -12,7 +13,7 @@ pub mod transactions;
 
 pub use admin::{create_topics, restore_topics};
 pub use drain::drain;
-pub use group::{consume, settle};
+pub use group::{consume, settle, watch_classic_group};
 pub use produce::produce;
 pub use read::{ask_ends, read};
 

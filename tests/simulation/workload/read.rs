@@ -21,7 +21,8 @@ pub enum View {
 }
 
 impl View {
-    fn partitions(self) -> Vec<(Partition, &'static str, i32)> {
+    /// Returns the partitions, each with its topic and index.
+    pub fn partitions(self) -> Vec<(Partition, &'static str, i32)> {
         match self {
             View::Plain => partitions().collect(),
             View::Committed | View::Uncommitted => {
@@ -35,7 +36,8 @@ impl View {
         if self == View::Committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 
-    fn polls<T>(self, run_state: &RunState, with: impl FnOnce(&mut Vec<Poll>) -> T) -> T {
+    /// Calls `with` with the recorded polls.
+    pub fn polls<T>(self, run_state: &RunState, with: impl FnOnce(&mut Vec<Poll>) -> T) -> T {
         match self {
             View::Plain => with(&mut run_state.history.borrow_mut().polls),
             View::Committed => with(&mut run_state.transactions.borrow_mut().committed.polls),

@@ -40,6 +40,8 @@ complete! {
     ListTopicsResponse,
 }
 
+impl FilteredAnswer for thalweg_proto::internal::v1::ClassicReply {}
+
 fn may_describe(access: &Access, topic: &str) -> bool {
     access.may(Describe, Resource::topic(topic))
 }
@@ -103,6 +105,10 @@ impl FilteredAnswer for v1::DescribeGroupsResponse {
         for group in self.groups.iter_mut().filter_map(|result| result.group.as_mut()) {
             group.partitions.retain(|partition| may_describe(access, &partition.topic));
             for member in &mut group.members {
+                // The broker cannot tell which topics these bytes name.
+                if access.reader().is_some_and(|reader| !reader.is_super_user) {
+                    (member.classic_metadata, member.classic_assignment) = Default::default();
+                }
                 retain_topics(access, &mut member.assigned);
                 retain_topics(access, &mut member.target);
                 if let Some(wanted) = &mut member.subscription {

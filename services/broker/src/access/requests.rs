@@ -8,6 +8,7 @@ use thalweg_core::access::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
 use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS};
+use thalweg_proto::internal::v1::ClassicCall;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
 
@@ -228,6 +229,12 @@ by_name! {
         Some(Command::Commit(commit)) => topics(access, Read, commit.offsets.iter().map(|offset| &offset.topic)),
         _ => Ok(()),
     };
+}
+
+impl CheckedRequest for ClassicCall {
+    fn check(&self, access: &Access) -> Result<(), ApiError> {
+        access.check(Read, Resource::group(&self.group_id))
+    }
 }
 
 fn set_aside(access: &Access, names: &[String]) -> Result<(), ApiError> {

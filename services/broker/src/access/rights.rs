@@ -134,13 +134,22 @@ impl Access {
 
     /// Checks the rights for a write.
     pub fn check_produce(&self, request: &v1::ProduceRequest) -> Result<(), ApiError> {
-        let Access::Limited(limited) = self else { return Ok(()) };
-        self.check(Operation::Write, Resource::topic(&request.topic))?;
         match request.transactional_id.as_str() {
-            "" => limited.check_producer(producer_of(request), &request.topic),
+            _ if matches!(self, Access::Unlimited) => Ok(()),
+            "" => self.check_write(&request.topic, producer_of(request)),
             // The leader checks that the producer id is that of the transactional id.
-            id => self.check(Operation::Write, Resource::transactional_id(id)),
+            id => {
+                self.check(Operation::Write, Resource::topic(&request.topic))?;
+                self.check(Operation::Write, Resource::transactional_id(id))
+            }
         }
+    }
+
+    /// Checks the rights for a write of this producer outside of transactions.
+    pub fn check_write(&self, topic: &str, producer: ProducerId) -> Result<(), ApiError> {
+        let Access::Limited(limited) = self else { return Ok(()) };
+        self.check(Operation::Write, Resource::topic(topic))?;
+        limited.check_producer(producer, topic)
     }
 
     /// The caller as a coordinator must know it. `None`: it may read all topics, and speak for all members.

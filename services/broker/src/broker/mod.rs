@@ -38,6 +38,7 @@ pub struct Broker;
 pub struct BrokerHandle {
     listen: SocketAddr,
     internal_listen: SocketAddr,
+    kafka_listen: Option<SocketAddr>,
     parts: Arc<Parts>,
     calls: [(&'static str, CallMetrics); 2],
     supervisor: Supervisor,
@@ -104,6 +105,11 @@ const FAILED_START_TIMEOUT: Duration = Duration::from_secs(5);
 // === impl BrokerHandle ===
 
 impl BrokerHandle {
+    /// The address of the port for Kafka's protocol, if it is open.
+    pub fn kafka_listen_addr(&self) -> Option<SocketAddr> {
+        self.kafka_listen
+    }
+
     /// The address that clients connect to.
     pub fn listen_addr(&self) -> SocketAddr {
         self.listen

@@ -1,7 +1,7 @@
 //! The clock, disks and network of a broker. A simulation replaces them with its own.
 
 use crate::access::AccessMode;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, KafkaConfig};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,6 +26,8 @@ pub struct BrokerSeams {
     pub public: Port,
     /// The port for other services. [`BrokerConfig::internal_listen`] is ignored.
     pub internal: Port,
+    /// The port for Kafka's protocol, if the configuration has one.
+    pub kafka: Option<Port>,
     /// How the logs are synced. With [`CommitMode::Manual`] the broker runs the committers in a task, so that
     /// a simulation decides when they run.
     pub commit_mode: CommitMode,
@@ -59,12 +61,20 @@ impl BrokerSeams {
         let (tls, nodelay) = (config.tls.as_ref(), config.server.tcp_nodelay);
         let checks_access = config.access.mode != AccessMode::Off;
         let public_tls = tls.map(|tls| tls.public_port().asking_clients(checks_access));
+        let kafka_port = |kafka: &KafkaConfig| {
+            let listen = |address| Port::listen(address, nodelay, tls.map(ServerTls::public_port));
+            listen(kafka.listen).or_else(|error| match kafka.or_free_port {
+                true => listen(SocketAddr::new(kafka.listen.ip(), 0)),
+                false => Err(error),
+            })
+        };
         Ok(BrokerSeams {
             clock,
             storage,
             dialer: Dialer::tcp().with_tls(tls.map(ServerTls::client)),
             public: Port::listen(config.listen, nodelay, public_tls)?,
             internal: Port::listen(config.internal_listen, nodelay, tls.map(ServerTls::internal_port))?,
+            kafka: config.kafka.as_ref().map(kafka_port).transpose()?,
             commit_mode: CommitMode::Threads,
         })
     }

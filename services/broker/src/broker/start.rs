@@ -12,6 +12,7 @@ use crate::controller::{
     register, report_outdated_metadata,
 };
 use crate::grpc;
+use crate::kafka::KafkaPort;
 use crate::metadata::MetadataStore;
 use crate::unreachable_brokers;
 use crate::warnings;
@@ -19,6 +20,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use thalweg_client::controllers::{ClusterClock, watch_metadata};
 use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::features::KAFKA_LEVEL;
 use thalweg_core::{ClusterId, MetadataVersion};
 use thalweg_partition::recovery::{self, PreviousMetadata, save_metadata};
 use thalweg_partition::repair;
@@ -52,7 +54,7 @@ async fn start_with(
 ) -> Result<BrokerHandle, StartError> {
     let shutdown = supervisor.shutdown().clone();
     let deadline = Instant::now() + config.intervals.start;
-    let BrokerSeams { clock, storage, dialer, public, internal, commit_mode } = seams;
+    let BrokerSeams { clock, storage, dialer, public, internal, kafka, commit_mode } = seams;
     let clock = Arc::new(ClusterClock::new(clock));
 
     let link = Arc::new(ControllerLink::new(&config, dialer.clone())?);
@@ -81,7 +83,7 @@ async fn start_with(
         // it.
         () = shutdown.triggered() => return Err(StartError::Stopped),
     };
-    let opened = Opened { cluster_id, dialer, public, internal, link, metadata, commit_mode, known };
+    let opened = Opened { cluster_id, dialer, public, internal, kafka, link, metadata, commit_mode, known };
     let link = Arc::clone(&opened.link);
     let joined =
         join_cluster(config, clock, Arc::clone(&logs), opened, supervisor, controlled_shutdown).await;
@@ -99,6 +101,7 @@ struct Opened {
     dialer: Dialer,
     public: Port,
     internal: Port,
+    kafka: Option<Port>,
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
@@ -115,19 +118,25 @@ async fn join_cluster(
 ) -> Result<BrokerHandle, StartError> {
     // The time starts here, because there is no limit on how long a recovery takes.
     let deadline = Instant::now() + config.intervals.start;
-    let Opened { cluster_id, dialer, public, internal, link, metadata, commit_mode, known } = opened;
+    let Opened { cluster_id, dialer, public, internal, kafka, link, metadata, commit_mode, known } = opened;
     let shutdown = supervisor.shutdown().clone();
     if let Some(before) = metadata.snapshot().broker(config.node_id).map(|before| before.epoch) {
         let checked = Arc::clone(&logs);
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
     let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)));
+    let kafka = kafka.filter(|_| has_level_for_kafka(&metadata.snapshot()));
+    let kafka_listen = kafka.as_ref().map(|port| port.address);
+    let kafka_advertise = config.kafka.as_ref().and_then(|kafka| kafka.advertise.as_ref());
     let identity = BrokerIdentity {
+        kafka_endpoints: Vec::from_iter(
+            kafka_listen.map(|listen| further_endpoint(&config, kafka_advertise, listen)),
+        ),
         node_id: config.node_id,
         cluster_id,
         incarnation: rand::random(),
         endpoint: config.advertise.clone().unwrap_or_else(|| default_endpoint(public.address)),
-        internal_endpoint: internal_endpoint(&config, internal.address),
+        internal_endpoint: further_endpoint(&config, config.internal_advertise.as_ref(), internal.address),
         rack: config.rack.clone(),
         log_directory_ids: logs.dir_states().iter().map(|dir| dir.id.to_string()).collect(),
         clean_shutdown_epoch: logs.clean_shutdown_epoch(),
@@ -172,7 +181,7 @@ async fn join_cluster(
     }
     let cluster_id = identity.cluster_id.clone();
     spawn_tasks(supervisor, &parts, identity, controlled_shutdown);
-    spawn_optimised_tasks(supervisor, &parts, cluster_id);
+    spawn_optimised_tasks(supervisor, &parts, cluster_id.clone());
     supervisor.spawn_critical("reports", reporter.run());
     // The internal port opens first, so that followers can reach a partition as soon as this broker leads it.
     let server = grpc::internal(&parts)?;
@@ -190,6 +199,13 @@ async fn join_cluster(
     let server = grpc::public(&parts.operations, &parts.config, &parts.half_received)?;
     let calls = [("public", server.metrics()), ("internal", internal_calls)];
     serve(supervisor, "server", server, public, &parts.engine.shutdown);
+    if let Some(port) = kafka {
+        let (operations, budget) = (Arc::clone(&parts.operations), Arc::clone(&parts.half_received));
+        let server =
+            KafkaPort::new(operations, &parts.config, cluster_id, budget, parts.engine.shutdown.clone());
+        supervisor.spawn_critical("kafka-server", server.serve(port.incoming));
+        tracing::info!(listen = %port.address, "serving Kafka's protocol");
+    }
     let access = &parts.config.access;
     if access.mode != AccessMode::Off && access.admin_token.is_none() && access.super_users.is_empty() {
         tracing::warn!(
@@ -200,7 +216,7 @@ async fn join_cluster(
         tracing::warn!("{warning}");
     }
     tracing::info!(broker = %me, %listen, %internal_listen, partitions = parts.engine.replicas.len(), "broker ready");
-    Ok(BrokerHandle { listen, internal_listen, parts, calls, supervisor: supervisor.clone() })
+    Ok(BrokerHandle { listen, internal_listen, kafka_listen, parts, calls, supervisor: supervisor.clone() })
 }
 
 /// Starts the background tasks that seldom run, or that leave their work to plain functions.
@@ -383,14 +399,29 @@ fn default_endpoint(listen: SocketAddr) -> String {
     listen.to_string()
 }
 
-fn internal_endpoint(config: &BrokerConfig, internal: SocketAddr) -> String {
-    if let Some(endpoint) = &config.internal_advertise {
+/// Whether the cluster can have a port for Kafka's protocol. If not, the broker starts without it, because the
+/// level is raised through a broker.
+fn has_level_for_kafka(image: &MetadataImage) -> bool {
+    let level = image.feature_level();
+    if level < KAFKA_LEVEL {
+        tracing::warn!(
+            level,
+            needed = KAFKA_LEVEL,
+            "the port for Kafka's protocol stays closed; run \"thalweg cluster features upgrade\", and restart this broker"
+        );
+    }
+    level >= KAFKA_LEVEL
+}
+
+/// The endpoint to advertise for another port than the public one. `advertise` is its own setting.
+fn further_endpoint(config: &BrokerConfig, advertise: Option<&String>, listen: SocketAddr) -> String {
+    if let Some(endpoint) = advertise {
         return endpoint.clone();
     }
     let host =
         config.advertise.as_deref().and_then(|advertise| advertise.rsplit_once(':')).map(|(host, _)| host);
     match host {
-        Some(host) => format!("{host}:{}", internal.port()),
-        None => default_endpoint(internal),
+        Some(host) => format!("{host}:{}", listen.port()),
+        None => default_endpoint(listen),
     }
 }

@@ -31,6 +31,8 @@ pub struct BrokerIdentity {
     pub damaged: bool,
     /// Whether the broker refuses clients without a credential and rights.
     pub requires_access: bool,
+    /// The `host:port` of each port for Kafka's protocol.
+    pub kafka_endpoints: Vec<String>,
 }
 
 /// What to do if another process has the broker's id.
@@ -95,6 +97,7 @@ impl BrokerIdentity {
             damaged: self.damaged,
             feature_levels: Some(internal::FeatureLevels::SUPPORTED),
             requires_access: self.requires_access,
+            kafka_endpoints: self.kafka_endpoints.clone(),
         }
     }
 }

@@ -20,7 +20,10 @@ use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
-/// If a held heartbeat fails after more than this time, a coordinator had accepted it. The search for a
+/// How long a join or a sync of a classic group waits for the other members. Its client usually gives up earlier,
+/// and joins again.
+const ROUND_WAIT: Duration = Duration::from_secs(30 * 60);
+/// If a held call fails after more than this time, a coordinator had accepted it. The search for a
 /// coordinator then starts again with its full time.
 const HELD_AFTER: Duration = Duration::from_secs(1);
 
@@ -110,10 +113,11 @@ pub async fn attempt(
 ) -> Result<(Answer, bool), (ApiError, bool)> {
     let held_until = match &call {
         Call::Heartbeat(heartbeat) => Instant::now() + Duration::from_millis(heartbeat.max_wait_ms().into()),
+        Call::Classic(_) if call.is_held() => Instant::now() + ROUND_WAIT,
         _ => Instant::now(),
     };
-    // A copy of a held heartbeat is kept for another attempt only if there is memory for it.
-    let waits = held_until > Instant::now();
+    // A copy of a held call is kept for another attempt only if there is memory for it.
+    let waits = call.is_held();
     let retry_charge = if waits { coordinators.streams.reserve_retry(&call) } else { None };
     let is_only_try = waits && retry_charge.is_none();
     let mut give_up = caller.until();
@@ -157,7 +161,7 @@ pub async fn attempt(
         if !may_retry {
             return Err((error, may_have_run));
         }
-        // Only heartbeats are held on purpose. If a coordinator answers another call late, for example
+        // Only heartbeats, joins and syncs are held on purpose. If a coordinator answers another call late, for example
         // because it is still loading the shard, that time counts against the caller's time for retries.
         if is_held && started.elapsed() > HELD_AFTER {
             give_up = caller.until();

@@ -262,7 +262,7 @@ impl Exchange {
             let _ = answer.send(Err(Failure::NotSent(self.moved_error())));
             return;
         }
-        let is_held = matches!(&call, Call::Heartbeat(heartbeat) if heartbeat.max_wait_ms() > 0);
+        let is_held = call.is_held();
         let client_host = client_host.to_string();
         // `within_ms` is set when the call is sent.
         self.waiting.push_back(internal::GroupCall {

@@ -16,7 +16,6 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::{Dialer, Shutdown};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
-use tonic_prost::prost::Message;
 
 /// The most calls under way at the same time, without those that coordinators may hold. Further calls wait.
 const MAX_CALLS: usize = 8 * 1024;
@@ -113,7 +112,7 @@ impl CoordinatorStreams {
     /// Reserves memory to keep a call for another attempt. These calls have their own budget, so that held
     /// heartbeats leave room for other calls.
     pub fn reserve_retry(&self, call: &Call) -> Option<Charge> {
-        self.retries.try_charge(size(call))
+        self.retries.try_charge(call.encoded_len())
     }
 
     /// Makes one attempt at that coordinator. If the future is dropped, the coordinator is told to cancel the
@@ -125,14 +124,14 @@ impl CoordinatorStreams {
             return Err(Failure::NotSent(cannot_reach(id, "the call waited too long")));
         }
         let bound = match &call {
-            Call::Heartbeat(heartbeat) if heartbeat.max_wait_ms() > 0 => &self.held,
+            call if call.is_held() => &self.held,
             Call::InitProducer(_) | Call::JoinTransaction(_) | Call::EndTransaction(_) => &self.transactions,
             _ => &self.calls,
         };
         let Ok(Ok(_permit)) = tokio::time::timeout_at(until, bound.acquire()).await else {
             return Err(Failure::NotSent(throttled()));
         };
-        let Some(charge) = self.in_flight.try_charge(size(&call)) else {
+        let Some(charge) = self.in_flight.try_charge(call.encoded_len()) else {
             return Err(Failure::NotSent(throttled()));
         };
         let stream = self.stream_to(id).map_err(Failure::NotSent)?;
@@ -211,29 +210,6 @@ impl Drop for CancelOnDrop<'_> {
         if self.is_armed {
             let _ = self.cancels.send(self.number);
         }
-    }
-}
-
-fn size(call: &Call) -> usize {
-    match call {
-        Call::Heartbeat(call) => call.encoded_len(),
-        Call::CommitOffsets(call) => call.encoded_len(),
-        Call::FetchOffsets(call) => call.encoded_len(),
-        Call::ListGroups(call) => call.encoded_len(),
-        Call::DescribeGroup(call) => call.encoded_len(),
-        Call::DeleteGroup(call) => call.encoded_len(),
-        Call::DeleteOffsets(call) => call.encoded_len(),
-        Call::Cancel(call) => call.encoded_len(),
-        Call::InitProducer(call) => call.encoded_len(),
-        Call::JoinTransaction(call) => call.encoded_len(),
-        Call::EndTransaction(call) => call.encoded_len(),
-        Call::ListTransactions(call) => call.encoded_len(),
-        Call::DescribeTransaction(call) => call.encoded_len(),
-        Call::AbortTransaction(call) => call.encoded_len(),
-        Call::CommitTransactionOffsets(call) => call.encoded_len(),
-        Call::EndOffsetTransactions(call) => call.encoded_len(),
-        Call::FindOutcomes(call) => call.encoded_len(),
-        Call::ListOffsetTransactions(call) => call.encoded_len(),
     }
 }
 

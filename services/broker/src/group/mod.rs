@@ -10,6 +10,7 @@
 
 pub mod call;
 mod check;
+pub mod classic;
 mod cursor;
 pub mod in_transaction;
 pub mod list;

@@ -9,6 +9,7 @@ mod admin;
 mod cluster;
 mod login;
 mod records;
+mod stored;
 mod streams;
 mod table;
 mod transactions;
@@ -17,11 +18,12 @@ mod users;
 use crate::access::{AccessControl, AnyRequest, CheckedRequest, FilteredAnswer, Passwords};
 use crate::byte_budget::Charge;
 use crate::caller::Caller;
-use crate::group::{Groups, options};
+use crate::group::{Groups, classic, options};
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
 use thalweg_core::access::{Operation, Resource};
+use thalweg_proto::internal::v1::{ClassicCall, ClassicReply};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -103,7 +105,21 @@ impl Operations {
         self.users.change_password(address, deadline, request).await
     }
 
-    /// Warnings about the topics of a subscription that the caller may read and that do not exist.
+    /// Takes a step of a member with Kafka's classic protocol.
+    pub async fn classic_group(
+        &self,
+        caller: &Caller,
+        call: ClassicCall,
+    ) -> Result<Answer<ClassicReply>, ApiError> {
+        checked(caller, "classic_group", call, |call| classic::step(&self.groups, caller, call)).await
+    }
+
+    /// Counts an encoded answer against the memory for answers, until the charge is dropped.
+    pub fn charge_answer(&self, bytes: usize) -> Charge {
+        self.groups.answers.charge(bytes)
+    }
+
+    /// The topics of a subscription that the caller may read and that do not exist.
     pub fn missing_topics(&self, caller: &Caller, subscription: &v1::GroupSubscription) -> Vec<String> {
         let may_read = |topic: &String| caller.access.may(Operation::Read, Resource::topic(topic));
         match subscription.topics.iter().all(may_read) {

@@ -74,8 +74,7 @@ impl Writer {
         let image = metadata.image();
         let Some(found) = image.topic(topic).filter(|topic| topic.internal) else { return Ok(()) };
         let (Writer::Coordinator(epoch), Some(partition)) = (self, request.partition) else {
-            let message = format!("topic \"{topic}\" is internal; only coordinators write to it");
-            return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("topic"));
+            return Err(internal_topic(topic));
         };
         let at = TopicPartition { topic: found.name.clone(), partition: PartitionId(partition) };
         // A partition without a lease does not exist. The caller finds that out and returns the right error.
@@ -89,6 +88,17 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+/// Refuses a client's write to an internal topic.
+pub fn refuse_internal(metadata: &MetadataStore, topic: &str) -> Result<(), ApiError> {
+    let is_internal = is_reserved(topic) && metadata.image().topic(topic).is_some_and(|topic| topic.internal);
+    if is_internal { Err(internal_topic(topic)) } else { Ok(()) }
+}
+
+fn internal_topic(topic: &str) -> ApiError {
+    let message = format!("topic \"{topic}\" is internal; only coordinators write to it");
+    ApiError::new(ErrorCode::PolicyViolation, message).with_field("topic")
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Produce: the code that the unary call and the streams share. Nothing here waits; the callers do.
 
 mod ack_flush;
+pub mod batch;
 pub mod fence;
 pub mod group_log;
 mod join_queue;
@@ -124,7 +125,7 @@ impl Appender {
                     return Err(ApiError::invalid("partition", "an encoded batch needs its partition named"));
                 };
                 let partition = self.partition(writes, topic, partition)?;
-                let write = self.write(writes, &partition, bytes, &terms, now, "record_batch")?;
+                let write = self.write(writes, &partition, bytes, terms.acks, now, "record_batch")?;
                 Ok(terms.appended(vec![Part::Written(write)], Vec::new()))
             }
             Some(v1::produce_request::Payload::Records(set)) => {
@@ -162,9 +163,9 @@ impl Appender {
         let is_single = groups.len() == 1;
         let mut parts = Vec::with_capacity(groups.len());
         for group in groups {
-            let written = self
-                .partition(writes, topic, group.partition.get())
-                .and_then(|partition| self.write(writes, &partition, group.batch, terms, now, "records"));
+            let written = self.partition(writes, topic, group.partition.get()).and_then(|partition| {
+                self.write(writes, &partition, group.batch, terms.acks, now, "records")
+            });
             match written {
                 Ok(write) => parts.push(Part::Written(write)),
                 Err(error) if is_single => return Err(error),
@@ -179,7 +180,7 @@ impl Appender {
         writes: &Writes,
         partition: &Arc<Partition>,
         bytes: bytes::Bytes,
-        terms: &ProduceOptions,
+        acks: Acks,
         now: Timestamp,
         field: &str,
     ) -> Result<Write, ApiError> {
@@ -193,7 +194,7 @@ impl Appender {
         let caller = self.caller.as_ref();
         let span = caller.and_then(|caller| AppendSpan::begin(tracing, caller, partition, &role));
         let span = span.as_ref();
-        let (acks, joined) = (terms.acks, self.joined);
+        let joined = self.joined;
         let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, span };
         let now = Moment { wall: now, steady: writes.engine.clock.steady() };
         writes.engine.bulk_reads.wrote();

@@ -7,6 +7,7 @@ pub mod fetch;
 pub mod fetch_stream;
 pub mod list_offsets;
 pub mod reader;
+pub mod stored;
 pub mod tail;
 
 use std::time::Duration;

@@ -227,6 +227,7 @@ impl ControllerService for FakeController {
             clean_shutdown_epoch: request.clean_shutdown_epoch.map(BrokerEpoch),
             damaged: request.damaged,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         }))?;
         self.damaged.lock().unwrap().push(request.damaged);
         self.clean_epochs.lock().unwrap().push(request.clean_shutdown_epoch);

@@ -270,6 +270,7 @@ impl FakeCoordinator {
                 return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
             }
             Call::Cancel(_) => unreachable!("taken out before"),
+            Call::Classic(_) => unreachable!("no test here uses Kafka's protocol"),
             Call::InitProducer(call) => {
                 Reply::InitProducer(self.init_producer(call, within).await.map_err(Some)?)
             }
@@ -380,6 +381,7 @@ impl FakeCoordinator {
     fn list(&self) -> v1::ListGroupsResponse {
         let groups = self.groups.groups.lock().unwrap();
         let group = |(id, group): (&GroupId, &Group)| v1::ListedGroup {
+            protocol_type: String::new(),
             group_id: id.to_string(),
             state: v1::GroupState::Stable as i32,
             members: group.members.len() as u32,

@@ -559,6 +559,7 @@ async fn a_fetch_stream_leaves_a_silent_leader_that_was_replaced() {
         clean_shutdown_epoch: None,
         damaged: false,
         requires_access: false,
+        kafka_endpoints: Vec::new(),
     });
     let (_, registered) = brokers.controller.propose(registration).unwrap();
     let Response::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };

@@ -126,6 +126,7 @@ fn replace(brokers: &Brokers, id: i32) {
         clean_shutdown_epoch: None,
         damaged: false,
         requires_access: false,
+        kafka_endpoints: Vec::new(),
     };
     let (version, _) = brokers.controller.propose(Command::RegisterBroker(register)).unwrap();
     let epoch = BrokerEpoch(version as i64);
@@ -232,6 +233,7 @@ async fn a_broker_runs_on_the_given_clock_disks_and_network() {
     let dialler = Arc::clone(&dialled);
     let storage = GatedStorage::new();
     let seams = BrokerSeams {
+        kafka: None,
         clock: Arc::new(WallClock),
         storage: Arc::new(storage.clone()),
         dialer: Dialer::from_fn(move |address| {

@@ -118,6 +118,7 @@ pub fn register_follower(cluster: &Cluster, id: i32) -> BrokerEpoch {
         clean_shutdown_epoch: None,
         damaged: false,
         requires_access: false,
+        kafka_endpoints: Vec::new(),
     });
     cluster.controller.propose(register).unwrap();
     let epoch = cluster.controller.image().broker(BrokerId(id)).unwrap().epoch;

@@ -172,6 +172,7 @@ mod tests {
                     clean_shutdown_epoch: None,
                     damaged: false,
                     requires_access: false,
+                    kafka_endpoints: Vec::new(),
                 }));
                 group.run(&Command::UnfenceBroker(group.broker(id)));
             }

@@ -335,6 +335,7 @@ mod tests {
             clean_shutdown_epoch: None,
             damaged: false,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         };
         run(image, Command::RegisterBroker(register));
         let epoch = BrokerEpoch(image.version().get() as i64);

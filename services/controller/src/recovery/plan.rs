@@ -184,6 +184,7 @@ mod tests {
                 clean_shutdown_epoch: None,
                 damaged: false,
                 requires_access: false,
+                kafka_endpoints: Vec::new(),
             }));
         }
         image

@@ -18,6 +18,7 @@ use thalweg_core::metadata::command::{
     AllocateProducerIds, AlterPartitions, BrokerRef, IsrChange, RegisterBroker,
 };
 use thalweg_core::metadata::image::Endpoint;
+use thalweg_core::metadata::limits::MAX_KAFKA_ENDPOINTS;
 use thalweg_core::metadata::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR, PRODUCER_ID_BLOCK};
 use thalweg_core::metadata::{Command, Continuity, Response as Applied};
 use thalweg_core::{
@@ -125,7 +126,10 @@ impl Internal {
         };
         let incarnation = <[u8; 16]>::try_from(&request.incarnation_id[..])
             .map_err(|_| ApiError::invalid("incarnation_id", "an incarnation id has 16 bytes"))?;
-        let id = BrokerId(request.broker_id);
+        if request.kafka_endpoints.len() > MAX_KAFKA_ENDPOINTS {
+            return Err(ApiError::invalid("kafka_endpoints", format!("name at most {MAX_KAFKA_ENDPOINTS}")));
+        }
+        let (id, kafka_endpoints) = (BrokerId(request.broker_id), request.kafka_endpoints.iter());
         let command = Command::RegisterBroker(RegisterBroker {
             id,
             cluster_id: Some(cluster_id.clone()).filter(|_| !request.cluster_id.is_empty()),
@@ -137,6 +141,9 @@ impl Internal {
             clean_shutdown_epoch: request.clean_shutdown_epoch.map(BrokerEpoch),
             damaged: request.damaged,
             requires_access: request.requires_access,
+            kafka_endpoints: kafka_endpoints
+                .map(|text| endpoint(text, "kafka_endpoints"))
+                .collect::<Result<_, _>>()?,
         });
         let supported = levels(request.feature_levels)?;
         let admitted = self.features.admit(&format!("broker {id}"), supported).await?;

@@ -49,10 +49,11 @@ impl Topics {
         // The commands are proposed in the given order and share their syncs.
         let create = |topic| self.create_one(topic, request.validate_only);
         let mut created = stream::iter(request.topics).map(create).buffered(MAX_TOPICS_PER_REQUEST);
-        while let Some((name, outcome)) = created.next().await {
+        while let Some((name, counts, outcome)) = created.next().await {
             let error = note(outcome, &mut metadata_version, single)?;
             let topic = if error.is_none() { self.topic(&name) } else { None };
-            results.push(v1::CreateTopicResult { name, topic, error });
+            let (partition_count, replication_factor) = if error.is_none() { counts } else { (0, 0) };
+            results.push(v1::CreateTopicResult { name, topic, error, partition_count, replication_factor });
         }
         Ok(v1::CreateTopicsResponse { results, metadata_version })
     }
@@ -61,8 +62,8 @@ impl Topics {
         &self,
         topic: v1::NewTopic,
         validate_only: bool,
-    ) -> (String, Result<MetadataVersion, ApiError>) {
-        let (name, request_id) = (topic.name.clone(), topic.request_id.clone());
+    ) -> (String, (i32, i32), Result<MetadataVersion, ApiError>) {
+        let (name, request_id, counts) = (topic.name.clone(), topic.request_id.clone(), self.counts(&topic));
         let outcome = match self.create_command(topic) {
             Ok(command) => self.change(&command, validate_only).await,
             Err(error) => Err(error),
@@ -74,7 +75,19 @@ impl Topics {
             }
             outcome => outcome,
         };
-        (name, outcome)
+        (name, counts, outcome)
+    }
+
+    /// How many partitions a new topic gets, and how many replicas the first one.
+    fn counts(&self, topic: &v1::NewTopic) -> (i32, i32) {
+        let count = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
+        match topic.assignments.first() {
+            Some(first) => (count(topic.assignments.len()), count(first.broker_ids.len())),
+            None => (
+                topic.partitions.unwrap_or(self.default_partitions),
+                topic.replication_factor.unwrap_or(self.default_replication_factor),
+            ),
+        }
     }
 
     /// Deletes topics. Each topic succeeds or fails on its own.
@@ -179,10 +192,8 @@ impl Topics {
             id[..8].copy_from_slice(&mark);
         }
         let placement = if topic.assignments.is_empty() {
-            PlacementSpec::Counts {
-                partitions: topic.partitions.unwrap_or(self.default_partitions),
-                replication_factor: topic.replication_factor.unwrap_or(self.default_replication_factor),
-            }
+            let (partitions, replication_factor) = self.counts(&topic);
+            PlacementSpec::Counts { partitions, replication_factor }
         } else {
             PlacementSpec::Explicit(assignments(topic.assignments))
         };

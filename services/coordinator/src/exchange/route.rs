@@ -183,6 +183,9 @@ fn parse_call(
                 ShardCall::Heartbeat { request, client: ClientOfCall { host: client_host.into(), reader } },
             )
         }
+        WireCall::Classic(request) => {
+            (group(&request.group_id, "group_id")?, ShardCall::Classic { request, host: client_host.into() })
+        }
         WireCall::CommitOffsets(request) => {
             let (group, member) = (group(&request.group_id, "group_id")?, request.member_id.clone());
             for_member(group, member, reader, ShardCall::CommitOffsets(request))

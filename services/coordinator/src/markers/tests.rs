@@ -42,6 +42,7 @@ impl World {
                 clean_shutdown_epoch: None,
                 damaged: false,
                 requires_access: false,
+                kafka_endpoints: Vec::new(),
             }));
             world.run(Command::UnfenceBroker(world.broker(id)));
         }

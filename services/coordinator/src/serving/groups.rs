@@ -30,7 +30,7 @@ impl ShardRequest for ShardCall {
     }
 
     fn is_kept(&self) -> bool {
-        !matches!(self, ShardCall::Heartbeat { .. })
+        !matches!(self, ShardCall::Heartbeat { .. } | ShardCall::Classic { .. })
     }
 }
 

@@ -65,6 +65,13 @@ pub enum ShardCall {
         /// The client.
         client: ClientOfCall,
     },
+    /// A step of a member with Kafka's classic protocol.
+    Classic {
+        /// The step.
+        request: internal::ClassicCall,
+        /// The client's host, for descriptions.
+        host: Arc<str>,
+    },
     /// `GroupService.CommitOffsets`. Its cursor is ignored.
     CommitOffsets(v1::CommitOffsetsRequest),
     /// Commits offsets of a group as a part of a transaction.
@@ -116,6 +123,7 @@ impl ShardCall {
         let own = std::mem::size_of::<ShardCall>();
         own + match self {
             ShardCall::Heartbeat { request, client } => request.encoded_len() + client.host.len(),
+            ShardCall::Classic { request, host } => request.encoded_len() + host.len(),
             ShardCall::CommitOffsets(request) => request.encoded_len(),
             ShardCall::CommitTransactionOffsets(request) => request.encoded_len(),
             ShardCall::ForMember { commit, .. } => commit.bytes(),
@@ -136,6 +144,9 @@ impl ShardCall {
         match self {
             ShardCall::Heartbeat { request, .. } => {
                 request.member_epoch <= MemberEpoch::JOIN.0 || request.subscription.is_some()
+            }
+            ShardCall::Classic { request, .. } => {
+                !matches!(request.step, Some(internal::classic_call::Step::Heartbeat(_)))
             }
             ShardCall::CommitOffsets(_)
             | ShardCall::CommitTransactionOffsets(_)

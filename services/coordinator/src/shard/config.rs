@@ -55,6 +55,9 @@ pub struct GroupConfig {
     pub heartbeat_interval: Duration,
     /// The longest time that a heartbeat is held, even if its `max_wait_ms` is longer. Default 60 s.
     pub max_hold: Duration,
+    /// How long the first round of a group with Kafka's classic protocol waits for a further member
+    /// (`group.initial.rebalance.delay.ms`). Default 3 s.
+    pub initial_rebalance_delay: Duration,
     /// Delay before a new assignment is computed, so that several changes need only one assignment. Default
     /// 20 ms.
     pub assignment_delay: Duration,
@@ -93,6 +96,7 @@ impl Default for GroupConfig {
             rebalance_timeout: DEFAULT_REBALANCE_TIMEOUT,
             heartbeat_interval: Duration::from_secs(3),
             max_hold: Duration::from_secs(60),
+            initial_rebalance_delay: Duration::from_secs(3),
             assignment_delay: Duration::from_millis(20),
             assignment_delay_per_member: Duration::from_micros(100),
             offsets_retention: Duration::from_secs(7 * 24 * 3600),

@@ -21,9 +21,15 @@ impl Shard {
         let wanted =
             |state: v1::GroupState| request.states.is_empty() || request.states.contains(&(state as i32));
         let listed = self.groups.iter().filter_map(|(id, entry)| {
-            let state = wire::state(entry.group.state());
-            let members = u32::try_from(entry.group.members.len()).unwrap_or(u32::MAX);
-            wanted(state).then(|| v1::ListedGroup { group_id: id.to_string(), state: state as i32, members })
+            let state = wire::state(entry.state());
+            let members =
+                u32::try_from(entry.group.members.len() + entry.classic.member_count()).unwrap_or(u32::MAX);
+            wanted(state).then(|| v1::ListedGroup {
+                group_id: id.to_string(),
+                state: state as i32,
+                members,
+                protocol_type: entry.classic.protocol_type().to_owned(),
+            })
         });
         let reply =
             Reply::ListGroups(v1::ListGroupsResponse { groups: listed.collect(), ..Default::default() });
@@ -42,7 +48,13 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let result = match self.known_group(&id) {
-            Ok(group) => result(&id, Some(describe(&id, group, topics)), None),
+            Ok(group) => {
+                let mut description = describe(&id, group, topics);
+                if let Some(members) = self.classic_members(&id) {
+                    super::classic::describe(members, topics, &mut description);
+                }
+                result(&id, Some(description), None)
+            }
             Err(refusal) => result(&id, None, Some(refusal)),
         };
         let reply = Reply::DescribeGroup(v1::DescribeGroupsResponse { groups: vec![result] });
@@ -61,7 +73,7 @@ impl Shard {
             Ok(group) => {
                 let offsets = v1::GroupDescription {
                     group_id: id.to_string(),
-                    state: wire::state(group.state()) as i32,
+                    state: wire::state(self.groups[id].state()) as i32,
                     partitions: group
                         .offsets
                         .iter()
@@ -95,7 +107,7 @@ impl Shard {
             Ok(id) => id,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
-        let error = match self.known_group(&id).and_then(Group::delete) {
+        let error = match self.check_not_classic(&id).and_then(|()| self.known_group(&id)?.delete()) {
             Ok(changes) => {
                 self.apply(&id, changes, topics, now, out);
                 None
@@ -136,6 +148,7 @@ fn describe(id: &GroupId, group: &Group, topics: &dyn ImageTopics) -> v1::GroupD
             .map(|(id, member)| describe_member(id, member, group, topics))
             .collect(),
         partitions: partitions(group, topics),
+        protocol_type: String::new(),
     }
 }
 
@@ -160,6 +173,7 @@ fn describe_member(
         subscription: Some(subscription),
         assigned: wire::by_topic(current.owned.keys().chain(current.revoking.keys()), topics),
         target: wire::by_topic(target.iter().flat_map(|target| target.iter()), topics),
+        ..Default::default()
     }
 }
 

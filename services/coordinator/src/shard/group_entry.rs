@@ -4,7 +4,9 @@ use super::call::{CallId, WriteId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use thalweg_core::ProducerId;
+use thalweg_core::group::GroupState;
 use thalweg_core::group::assignor::TopicIdPartition;
+use thalweg_core::group::classic::ClassicGroup;
 use thalweg_core::group::{Attempt, Change, Group, Member, MemberEpoch, MemberId};
 
 /// A group and the sessions of its members.
@@ -23,6 +25,10 @@ pub(super) struct GroupEntry {
     pub(super) last_write: WriteId,
     /// When the next assignment is computed, if one is needed.
     pub(super) assign_at: Option<Duration>,
+    /// The members with Kafka's classic protocol.
+    pub(super) classic: ClassicGroup,
+    /// The time for which their timer is set.
+    pub(super) classic_at: Option<Duration>,
 }
 
 /// What only this coordinator knows about a member. A new owner of the shard starts with new sessions.
@@ -155,6 +161,7 @@ impl GroupEntry {
                 applied.assigned |= value.as_ref().is_some_and(|value| value.target_epoch != before);
                 self.group.replay(change);
             }
+            Change::Classic(_) => self.group.replay(change),
             Change::Offset(..) if self.group.pending.is_empty() => self.group.replay(change),
             Change::Offset(topic, partition, _) | Change::Pending(topic, partition, _) => {
                 let at = (topic.clone(), *partition);
@@ -188,8 +195,13 @@ impl GroupEntry {
         reachable.map(|(id, _)| id.clone()).collect()
     }
 
+    /// The state of the group, whichever protocol its members use.
+    pub(super) fn state(&self) -> GroupState {
+        if self.classic.member_count() > 0 { self.classic.state() } else { self.group.state() }
+    }
+
     /// Whether the group has no state left.
     pub(super) fn is_empty(&self) -> bool {
-        self.sessions.is_empty() && self.group.is_empty()
+        self.sessions.is_empty() && self.classic.size() == 0 && self.group.is_empty()
     }
 }

@@ -102,6 +102,9 @@ impl Shard {
 
     /// Checks that the group and the shard have room for a new member.
     fn room_for(&self, id: &GroupId, beat: &Heartbeat) -> Result<(), Refusal> {
+        if beat.epoch == MemberEpoch::JOIN {
+            self.check_not_classic(id)?;
+        }
         let group = self.group(id);
         let returns = beat.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance));
         if beat.epoch != MemberEpoch::JOIN || returns || group.members.contains_key(&beat.member) {

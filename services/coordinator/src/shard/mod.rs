@@ -22,6 +22,7 @@
 
 mod apply;
 mod call;
+mod classic;
 mod config;
 mod describe;
 mod group_entry;
@@ -74,6 +75,8 @@ pub struct Shard {
     transactions: Transactions,
     /// The number of members in all groups.
     members: usize,
+    /// The bytes of the protocols and assignments of all classic groups.
+    classic_bytes: usize,
     /// The number of committed and pending offsets in all groups.
     offsets: usize,
     /// The image with which the groups were last compared.
@@ -95,6 +98,7 @@ impl Shard {
             reads: HeldReads::default(),
             transactions: Transactions::default(),
             members: 0,
+            classic_bytes: 0,
             offsets: 0,
             image: None,
             started: Duration::ZERO,
@@ -165,6 +169,7 @@ impl Shard {
     ) {
         match call {
             ShardCall::Heartbeat { request, client } => self.heartbeat(id, request, client, topics, now, out),
+            ShardCall::Classic { request, host } => self.classic(id, request, host, topics, now, out),
             ShardCall::CommitOffsets(request) => self.commit_offsets(id, request, None, topics, now, out),
             ShardCall::CommitTransactionOffsets(request) => {
                 self.commit_transaction_offsets(id, request, topics, now, out)
@@ -201,6 +206,7 @@ impl Shard {
 
     /// Extends all sessions by the time for which the caller stood still. Members could not be heard then.
     pub fn postpone(&mut self, by: Duration) {
+        self.groups.values_mut().for_each(|entry| entry.classic.postpone(by));
         let of = |(group, entry): (&GroupId, &GroupEntry)| {
             let group = group.clone();
             entry.sessions.keys().map(move |member| (group.clone(), member.clone())).collect::<Vec<_>>()

@@ -58,11 +58,14 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let allowed = transaction.map_or(Ok(()), |transaction| self.transactions.check(transaction));
-        let allowed = allowed.and_then(|()| self.group(&group).check_committer(&by));
-        let allowed = allowed.and_then(|()| self.room_for_group(&group));
-        if let Err(refusal) = allowed {
-            return self.answer(&group, call, Err(refusal), out);
-        }
+        let allowed = allowed.and_then(|()| self.classic_committer(&group, by)).and_then(|by| {
+            self.group(&group).check_committer(&by)?;
+            self.room_for_group(&group).map(|()| by)
+        });
+        let by = match allowed {
+            Ok(by) => by,
+            Err(refusal) => return self.answer(&group, call, Err(refusal), out),
+        };
         let number = request.commit_life.zip(request.commit_number);
         let attempt = number.map(|(life, number)| Attempt { life, number });
         let mut changes = Vec::with_capacity(request.offsets.len());
@@ -219,7 +222,9 @@ impl Shard {
         topics: &dyn ImageTopics,
     ) -> Result<Vec<v1::CommittedOffset>, Unreadable> {
         let group = self.group(id);
-        let caller = wire::committer(&request.member_id, request.member_epoch, "")?;
+        // Some of Kafka's clients name a classic member. Kafka does not check that.
+        let member = if self.classic_members(id).is_some() { "" } else { &request.member_id };
+        let caller = wire::committer(member, request.member_epoch, "")?;
         group.check_reader(&caller)?;
         wire::check_named(&request.topics, "topics", self.config.max_named)?;
         let mut found: BTreeMap<&(TopicName, PartitionId), &CommittedOffset> = BTreeMap::new();
@@ -297,6 +302,7 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let named = self.known_group(&group).and_then(|found| {
+            self.check_not_classic(&group)?;
             found.check_committer(&Committer::Outside)?;
             if request.topics.is_empty() {
                 return Err(wire::invalid("topics", "name at least one topic"));

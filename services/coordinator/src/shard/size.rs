@@ -28,6 +28,7 @@ pub(super) fn bytes_at_most(change: &Change) -> usize {
                 pending.as_ref().map_or(0, |pending| pending.offset.metadata.len())
             }
             Change::Group(_) => 0,
+            Change::Classic(generation) => generation.as_ref().map_or(0, |generation| generation.bytes()),
             Change::Member(_, None) | Change::Target(_, None) | Change::Current(_, None) => 0,
             Change::Member(_, Some(value)) => {
                 let wish = &value.subscription;

@@ -37,6 +37,7 @@ impl Shard {
                 self.with_session(&id, &member, |_, _| ());
             }
             self.arm_assignment(&id, now);
+            self.start_classic(&id, now);
         }
         self.timers.set(Timer::Topics, None, Some(now.mono));
         self.timers.set(Timer::Offsets, None, Some(now.mono.saturating_add(self.config.image_settles)));
@@ -56,6 +57,14 @@ impl Shard {
                     let shortest = self.config.offsets_retention.max(Duration::from_secs(1));
                     let next = now.mono.saturating_add(self.config.offsets_check_interval.min(shortest));
                     self.timers.set(Timer::Offsets, None, Some(next));
+                }
+                Timer::Classic(group) => {
+                    if let Some(entry) = self.groups.get_mut(&group) {
+                        entry.classic_at = None;
+                    }
+                    self.with_classic(&group, topics, now, out, |classic, limits, effects| {
+                        classic.tick(limits, now.mono, effects)
+                    });
                 }
                 Timer::Read(call) => self.refuse_read(call, out),
                 Timer::Assign(group) => {
@@ -217,7 +226,8 @@ impl Shard {
                 }
             }
             self.apply_offsets(&id, changes, topics, now, out);
-            if !self.groups.contains_key(&id) {
+            // The coordinator does not know which topics classic members read, so all their offsets stay.
+            if !self.groups.contains_key(&id) || self.classic_members(&id).is_some() {
                 continue;
             }
             let expired = self.group(&id).expire(self.config.offsets_retention, topics, now.steady);

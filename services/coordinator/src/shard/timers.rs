@@ -17,6 +17,8 @@ pub(super) enum Timer {
     /// Check a member: its session, its time to release partitions, or the time of its held heartbeat may be
     /// over.
     Member(GroupId, MemberId),
+    /// Check the times of a group with the classic protocol.
+    Classic(GroupId),
     /// Answer a read that has waited too long for offsets of an open transaction.
     Read(CallId),
 }

@@ -38,7 +38,7 @@ fn member_id(text: &str) -> Result<MemberId, Refusal> {
     MemberId::new(text).map_err(|error| invalid("member_id", error.to_string()))
 }
 
-fn instance_id(text: &str) -> Result<Option<InstanceId>, Refusal> {
+pub(super) fn instance_id(text: &str) -> Result<Option<InstanceId>, Refusal> {
     let some = (!text.is_empty()).then(|| InstanceId::new(text)).transpose();
     some.map_err(|error| invalid("instance_id", error.to_string()))
 }

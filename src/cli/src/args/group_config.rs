@@ -29,6 +29,10 @@ pub struct GroupConfigArgs {
     /// Time between two heartbeats of a member
     #[arg(long, env = "THALWEG_GROUP_HEARTBEAT_INTERVAL", value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
     pub group_heartbeat_interval: Duration,
+    /// How long the first rebalance of a group with Kafka's classic protocol waits for a further member
+    /// [default: 3s, and 100ms in dev]
+    #[arg(long, env = "THALWEG_GROUP_INITIAL_REBALANCE_DELAY", value_name = "TIME", value_parser = parse_duration)]
+    pub group_initial_rebalance_delay: Option<Duration>,
     /// Maximum number of groups in a shard. A shard is a partition of __consumer_offsets
     #[arg(long, env = "THALWEG_SHARD_MAX_GROUPS", value_name = "N", default_value_t = 10_000)]
     pub shard_max_groups: usize,
@@ -52,6 +56,9 @@ impl GroupConfigArgs {
             session_timeout: self.group_session_timeout,
             heartbeat_interval: self.group_heartbeat_interval,
             offsets_retention: self.offsets_retention,
+            initial_rebalance_delay: self
+                .group_initial_rebalance_delay
+                .unwrap_or(GroupConfig::default().initial_rebalance_delay),
             ..GroupConfig::default()
         };
         match config.validate() {

@@ -89,6 +89,17 @@ pub struct DevArgs {
     /// uses the next port
     #[arg(long, env = "THALWEG_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<HostPort>,
+    /// Address of the first broker for clients with Kafka's protocol. Each further broker uses the next port. It
+    /// needs access control to be off [default: 127.0.0.1:9092, or a free port if that is in use]
+    #[arg(long, env = "THALWEG_KAFKA_LISTEN", value_name = "HOST:PORT")]
+    pub kafka_listen: Option<HostPort>,
+    /// Address that Kafka's clients use to reach the first broker, if it differs from --kafka-listen. Each
+    /// further broker uses the next port
+    #[arg(long, env = "THALWEG_KAFKA_ADVERTISE", value_name = "HOST:PORT", requires = "kafka_listen")]
+    pub kafka_advertise: Option<HostPort>,
+    /// Whether a topic is created when one of Kafka's clients asks for it
+    #[arg(long, env = "THALWEG_KAFKA_AUTO_CREATE_TOPICS", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set, value_parser = clap::builder::BoolishValueParser::new())]
+    pub kafka_auto_create_topics: bool,
     /// Number of brokers. New topics get one replica per broker by default, but at most 3. Brokers can be
     /// added at a later start, but not removed [default: as many as the data folder has, or 1]
     #[arg(long, env = "THALWEG_DEV_BROKERS", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=MAX_DEV_NODES))]
@@ -288,6 +299,17 @@ pub struct BrokerArgs {
     /// of --internal-listen]
     #[arg(long, env = "THALWEG_INTERNAL_ADVERTISE", value_name = "HOST:PORT")]
     pub internal_advertise: Option<HostPort>,
+    /// Address to listen on for clients with Kafka's protocol. Port 0 selects a free port. It needs access
+    /// control to be off [default: no such port]
+    #[arg(long, env = "THALWEG_KAFKA_LISTEN", value_name = "HOST:PORT")]
+    pub kafka_listen: Option<HostPort>,
+    /// Address that Kafka's clients use to reach this broker [default: the host of --advertise, or the address of
+    /// --kafka-listen]
+    #[arg(long, env = "THALWEG_KAFKA_ADVERTISE", value_name = "HOST:PORT", requires = "kafka_listen")]
+    pub kafka_advertise: Option<HostPort>,
+    /// Whether a topic is created when one of Kafka's clients asks for it
+    #[arg(long, env = "THALWEG_KAFKA_AUTO_CREATE_TOPICS", value_name = "BOOL", default_value_t = false, action = clap::ArgAction::Set, value_parser = clap::builder::BoolishValueParser::new())]
+    pub kafka_auto_create_topics: bool,
     /// Addresses of the controllers. One reachable controller is enough
     #[arg(
         long,

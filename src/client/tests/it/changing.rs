@@ -102,7 +102,7 @@ macro_rules! unsupported {
                     let partitions = wanted.partitions.unwrap_or(1) as usize;
                     state.topics.insert(wanted.name.clone(), partitions);
                     let topic = Some(topic(&wanted.name, partitions));
-                    let results = vec![CreateTopicResult { name: wanted.name, topic, error: None }];
+                    let results = vec![CreateTopicResult { name: wanted.name, topic, ..Default::default() }];
                     Ok(CreateTopicsResponse { results, metadata_version: 1 })
                 })
             }

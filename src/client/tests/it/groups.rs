@@ -327,7 +327,12 @@ impl GroupService for Service {
         _: Request<ListGroupsRequest>,
     ) -> Result<Response<ListGroupsResponse>, Status> {
         let members = self.groups().lock().group.members.len() as u32;
-        let group = ListedGroup { group_id: "g".into(), state: GroupState::Stable.into(), members };
+        let group = ListedGroup {
+            group_id: "g".into(),
+            state: GroupState::Stable.into(),
+            members,
+            ..Default::default()
+        };
         Ok(Response::new(ListGroupsResponse { groups: vec![group], ..Default::default() }))
     }
 

@@ -84,14 +84,6 @@ pub enum BatchError {
     /// Bytes follow the last record.
     #[error("{0} bytes follow the last record")]
     TrailingBytes(usize),
-    /// The largest timestamp in the header is not that of the records.
-    #[error("the header's largest timestamp is {header}, the records' is {records}")]
-    MaxTimestamp {
-        /// The timestamp in the header.
-        header: i64,
-        /// The largest timestamp of the records.
-        records: i64,
-    },
     /// A record in a compacted topic has no key.
     #[error("record {0} has no key, which a compacted topic (cleanup.policy) requires")]
     NoKey(i32),
@@ -117,7 +109,7 @@ impl BatchError {
             | BatchError::TooManyRecords { .. }
             | BatchError::Inflate(InflateError::TooLarge { .. }) => ErrorCode::MessageTooLarge,
             BatchError::Codec(_) => ErrorCode::UnsupportedCompression,
-            BatchError::MaxTimestamp { .. } | BatchError::LogAppendTime => ErrorCode::InvalidTimestamp,
+            BatchError::LogAppendTime => ErrorCode::InvalidTimestamp,
             BatchError::NoKey(_) => ErrorCode::InvalidRequest,
             _ => ErrorCode::CorruptBatch,
         }

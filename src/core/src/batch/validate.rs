@@ -4,7 +4,7 @@ use super::header::{HEADER_LEN, TimestampType, check_crc, seal};
 use super::record::take_record;
 use super::{BatchError, BatchHeader, BatchRef};
 use crate::compression::Compression;
-use crate::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use crate::{ProducerId, Timestamp};
 use bytes::Bytes;
 use std::cell::RefCell;
 
@@ -58,10 +58,9 @@ impl ValidBatch {
     /// Checks that `bytes` is exactly one valid batch of a producer: size, magic, checksum, codec, flags,
     /// producer fields and counts. Also checks that the records fill the batch and have consecutive offsets.
     ///
-    /// These are the checks of Kafka's brokers (`LogValidator`, `DefaultRecord#readFrom`), with two stricter
-    /// ones. The largest timestamp in the header must be that of the records, because the batch is stored
-    /// unchanged; Kafka corrects the header. And the producer's epoch and sequence must both be consistent
-    /// with its id; Kafka only checks the sequence.
+    /// These are the checks of Kafka's brokers (`LogValidator`, `DefaultRecord#readFrom`). Some of Kafka's clients
+    /// send a wrong largest timestamp. Then the header is corrected in a copy of the batch. Epoch and sequence
+    /// mean nothing without a producer id, and are not checked then.
     ///
     /// Errors: a [`BatchError`], whose [`code`](BatchError::code) is one of `CORRUPT_BATCH`,
     /// `MESSAGE_TOO_LARGE`, `INVALID_TIMESTAMP`, `INVALID_REQUEST` (a record without a key where keys are
@@ -83,14 +82,19 @@ impl ValidBatch {
         let header = check_crc(&bytes)?;
         let codec = check_header(sender, &header, limits)?;
         let body = &bytes[HEADER_LEN..];
-        match codec {
+        let max_timestamp = match codec {
             Compression::None => check_records(&header, body, limits)?,
             codec => {
                 let check = |records: &[u8]| check_records(&header, records, limits);
                 inflated(codec, body, limits.max_inflated_bytes, check)?
             }
+        };
+        if max_timestamp == header.max_timestamp {
+            return Ok(ValidBatch { header, bytes });
         }
-        Ok(ValidBatch { header, bytes })
+        let mut bytes = bytes.to_vec();
+        let header = seal(&mut bytes, BatchHeader { max_timestamp, ..header });
+        Ok(ValidBatch { header, bytes: bytes.into() })
     }
 
     /// The header as it was sent.
@@ -143,12 +147,12 @@ impl ValidBatch {
 
 /// Decompresses into this thread's buffer and passes the result to `use_records`. Waits for a permit if the
 /// data is large.
-fn inflated(
+fn inflated<T>(
     codec: Compression,
     body: &[u8],
     limit: usize,
-    use_records: impl FnOnce(&[u8]) -> Result<(), BatchError>,
-) -> Result<(), BatchError> {
+    use_records: impl FnOnce(&[u8]) -> Result<T, BatchError>,
+) -> Result<T, BatchError> {
     SCRATCH.with_borrow_mut(|scratch| {
         let permit = codec.inflate_with_permit(body, scratch, limit);
         let done = match &permit {
@@ -186,15 +190,13 @@ fn check_header(sender: Sender, header: &BatchHeader, limits: &Limits) -> Result
         // A transaction marker has its producer's id and epoch, but no sequence number.
         epoch.get() >= 0 && (sequence.get() >= 0 || header.attributes.is_control())
     } else {
-        header.producer_id == ProducerId::NONE
-            && epoch == ProducerEpoch::NONE
-            && sequence == Sequence::NONE
-            && !header.attributes.is_transactional()
+        header.producer_id == ProducerId::NONE && !header.attributes.is_transactional()
     };
     if coherent { Ok(codec) } else { Err(BatchError::ProducerFields) }
 }
 
-fn check_records(header: &BatchHeader, mut rest: &[u8], limits: &Limits) -> Result<(), BatchError> {
+/// Checks the records, and returns their largest timestamp.
+fn check_records(header: &BatchHeader, mut rest: &[u8], limits: &Limits) -> Result<Timestamp, BatchError> {
     let mut max_timestamp = Timestamp(i64::MIN);
     for index in 0..header.record_count {
         let record = take_record(&mut rest).map_err(|what| BatchError::Record { index, what })?;
@@ -209,9 +211,5 @@ fn check_records(header: &BatchHeader, mut rest: &[u8], limits: &Limits) -> Resu
     if !rest.is_empty() {
         return Err(BatchError::TrailingBytes(rest.len()));
     }
-    if max_timestamp != header.max_timestamp {
-        let (header, records) = (header.max_timestamp.as_millis(), max_timestamp.as_millis());
-        return Err(BatchError::MaxTimestamp { header, records });
-    }
-    Ok(())
+    Ok(max_timestamp)
 }

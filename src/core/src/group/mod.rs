@@ -8,6 +8,7 @@
 
 pub mod assignor;
 pub(crate) mod bytes;
+pub mod classic;
 #[cfg(test)]
 mod delayed_request_tests;
 pub mod heartbeat;

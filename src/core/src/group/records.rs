@@ -8,6 +8,7 @@
 
 use super::assignor::TopicIdPartition;
 use super::bytes::{Reader, put_text};
+use super::classic::Generation;
 use super::ids::{GroupId, InstanceId, MemberEpoch, MemberId};
 use super::offset_value::{decode_offset, encode_offset};
 use super::pending::PendingOffset;
@@ -30,6 +31,7 @@ const MEMBER_KEY: i16 = 101;
 const TARGET_KEY: i16 = 102;
 const CURRENT_KEY: i16 = 103;
 const PENDING_KEY: i16 = 104;
+const CLASSIC_KEY: i16 = 105;
 const VALUE_FORMAT: u8 = 1;
 
 /// A decoded record of a group. A change to `None` deletes what the key names.
@@ -56,6 +58,8 @@ pub enum Change {
     Target(MemberId, Option<Arc<Partitions>>),
     /// The current partitions of a member.
     Current(MemberId, Option<Current>),
+    /// The members with Kafka's classic protocol, and their assignments.
+    Classic(Option<Arc<Generation>>),
 }
 
 /// The state of the group itself.
@@ -126,6 +130,7 @@ impl GroupRecord {
                 (partition_key(PENDING_KEY, topic, partition), value.as_ref().map(pack))
             }
             Change::Group(value) => (key(GROUP_KEY, &|_| {}), value.as_ref().map(pack)),
+            Change::Classic(value) => (key(CLASSIC_KEY, &|_| {}), value.as_deref().map(pack)),
             Change::Member(member, value) => (member_key(MEMBER_KEY, member), value.as_ref().map(pack)),
             Change::Target(member, value) => {
                 (member_key(TARGET_KEY, member), value.as_ref().map(|target| pack(&by_topic(target.iter()))))
@@ -143,7 +148,7 @@ impl GroupRecord {
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<GroupRecord, RecordError> {
         let mut key = Reader::new(key);
         let kind = i16::from_be_bytes(key.take()?);
-        let known = [OFFSET_KEY, GROUP_KEY, MEMBER_KEY, TARGET_KEY, CURRENT_KEY, PENDING_KEY];
+        let known = [OFFSET_KEY, GROUP_KEY, MEMBER_KEY, TARGET_KEY, CURRENT_KEY, PENDING_KEY, CLASSIC_KEY];
         if !known.contains(&kind) {
             return Err(RecordError::UnknownKind(kind));
         }
@@ -158,6 +163,7 @@ impl GroupRecord {
                     Change::Pending(topic, partition, value.map(unpack).transpose()?)
                 }
             }
+            CLASSIC_KEY => Change::Classic(value.map(unpack).transpose()?.map(Arc::new)),
             GROUP_KEY => Change::Group(value.map(unpack).transpose()?),
             _ => {
                 let member =

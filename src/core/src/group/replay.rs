@@ -43,6 +43,7 @@ impl Group {
                 self.topics_hash = 0;
                 self.empty_since = None;
             }
+            Change::Classic(generation) => self.classic.clone_from(generation),
             Change::Member(id, Some(value)) => self.put_member(id, value),
             Change::Member(id, None) => self.remove_member(id),
             Change::Target(id, Some(target)) => {

@@ -1,6 +1,7 @@
 //! The state of one group: its members, their target and current partitions, and the committed offsets.
 
 use super::assignor::{Assignor, TopicIdPartition};
+use super::classic::Generation;
 use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::pending::PendingOffsets;
 use crate::access::Reader;
@@ -36,6 +37,8 @@ pub struct Group {
     pub pending: PendingOffsets,
     /// The time since which the group has had no members. Offsets expire relative to this time.
     pub empty_since: Option<Timestamp>,
+    /// The last stored generation of members with Kafka's classic protocol. `None` if there are none.
+    pub classic: Option<Arc<Generation>>,
     /// Only used while a compacted log is replayed: the current partitions of members whose own record comes
     /// later.
     pub(super) pending_current: BTreeMap<MemberId, Current>,

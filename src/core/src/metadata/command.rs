@@ -113,6 +113,9 @@ pub struct RegisterBroker {
     /// Whether the broker refuses clients without a credential and rights.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_access: bool,
+    /// The endpoint of each port for Kafka's protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kafka_endpoints: Vec<Endpoint>,
 }
 
 /// A registration of a broker. A command that names an older registration is refused.

@@ -43,6 +43,9 @@ pub const ACCESS_RESTORE_LEVEL: u16 = 7;
 /// providers and principals with spaces.
 pub const OWNERS_LEVEL: u16 = 8;
 
+/// The first feature level with ports for Kafka's protocol, and with its classic groups.
+pub const KAFKA_LEVEL: u16 = 9;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -54,6 +57,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "access rules, roles, tokens, passwords and quotas",
     "access rules, roles, tokens, passwords and quotas are restored from what brokers have",
     "producer ids belong to a principal; the right to operate; groups of identity providers as roles; names with spaces",
+    "brokers can have a port for Kafka's protocol",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -116,6 +120,7 @@ impl Command {
     /// The first feature level with this command. Older programs cannot read the command.
     pub fn needs_level(&self) -> u16 {
         match self {
+            Command::RegisterBroker(broker) if !broker.kafka_endpoints.is_empty() => KAFKA_LEVEL,
             Command::InitCluster(_)
             | Command::RegisterBroker(_)
             | Command::FenceBroker(_)

@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The newest feature level that this program supports. A feature level guards new commands and changes to
 /// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
 /// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 8;
+pub const FEATURE_LEVEL: u16 = 9;
 
 /// The address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -114,6 +114,9 @@ pub struct BrokerRegistration {
     /// Whether the broker refuses clients without a credential and rights.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requires_access: bool,
+    /// The endpoint of each port for Kafka's protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kafka_endpoints: Vec<Endpoint>,
 }
 
 impl BrokerRegistration {

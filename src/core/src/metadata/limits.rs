@@ -3,6 +3,9 @@
 
 use super::features::LARGE_CLUSTERS_LEVEL;
 
+/// The most ports for Kafka's protocol that a broker registers.
+pub const MAX_KAFKA_ENDPOINTS: usize = 8;
+
 /// The maximum number of topics in a cluster.
 pub const MAX_TOPICS: usize = 200_000;
 /// The maximum number of partitions of one topic.

@@ -12,7 +12,8 @@ const VERSION: i16 = 0;
 /// An aborted transaction. Stored big-endian in this order, after an `i16` version. The entries of a segment
 /// are in the order of their markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct AbortedTransaction {
+pub struct AbortedTransaction {
+    /// The producer.
     pub producer_id: ProducerId,
     /// The offset of the transaction's first record.
     pub first_offset: Offset,

@@ -25,6 +25,11 @@ impl Aborted {
         Aborted { transactions }
     }
 
+    /// The transactions.
+    pub fn into_list(self) -> Vec<AbortedTransaction> {
+        self.transactions
+    }
+
     /// Whether no transaction was aborted in the range.
     pub fn is_empty(&self) -> bool {
         self.transactions.is_empty()

@@ -4,6 +4,7 @@ use super::aborts::Aborted;
 use super::segment_list::SegmentList;
 use super::{Lifecycle, Log};
 use crate::error::{ReadError, StorageError};
+use crate::index::aborted::AbortedTransaction;
 use crate::pool::PooledBuffer;
 use crate::segment::{ScanError, Segment};
 use crate::storage::LogFile;
@@ -24,6 +25,9 @@ pub enum ReadBound {
     LastStable,
     /// All committed batches, as they are stored. For comparisons of replicas.
     Stored,
+    /// The batches below the last stable offset, as they are stored, and which transactions among them are
+    /// aborted. For consumers with `read_committed` that leave those out themselves.
+    StoredStable,
     /// All batches, as they are stored. For followers.
     LogEnd,
 }
@@ -34,7 +38,7 @@ impl ReadBound {
         match self {
             ReadBound::HighWatermark => attributes.is_control(),
             ReadBound::LastStable => attributes.is_control() || attributes.is_transactional(),
-            ReadBound::Stored | ReadBound::LogEnd => false,
+            ReadBound::Stored | ReadBound::StoredStable | ReadBound::LogEnd => false,
         }
     }
 }
@@ -59,6 +63,8 @@ pub struct LogRead {
     pub log_start_offset: Offset,
     /// The log's end.
     pub log_end_offset: Offset,
+    /// With [`ReadBound::StoredStable`]: the aborted transactions with records or their marker in `data`.
+    pub aborted: Vec<AbortedTransaction>,
 }
 
 /// How often a read is repeated because the log changed meanwhile. After that the read takes the append lock
@@ -195,7 +201,7 @@ impl Log {
         let log_start_offset = self.log_start_offset();
         let below = match bound {
             ReadBound::HighWatermark | ReadBound::Stored => high_watermark,
-            ReadBound::LastStable => last_stable_offset,
+            ReadBound::LastStable | ReadBound::StoredStable => last_stable_offset,
             ReadBound::LogEnd => log_end_offset,
         };
         if from < log_start_offset || from > log_end_offset {
@@ -213,6 +219,7 @@ impl Log {
             last_stable_offset,
             log_start_offset,
             log_end_offset,
+            aborted: Vec::new(),
         };
         let max_bytes = max_bytes.min(MAX_READ_BYTES);
         let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
@@ -227,6 +234,13 @@ impl Log {
                 self.read_segment(segment, from, &limits, generation).and_then(|piece| match piece {
                     Some(piece) if bound.may_hide(piece.attributes) => {
                         self.remove_hidden(piece, bound, &segments, i, from).map(Some)
+                    }
+                    Some(piece)
+                        if bound == ReadBound::StoredStable && piece.attributes.is_transactional() =>
+                    {
+                        read.aborted =
+                            self.aborted_between(&segments, i, from, piece.next_offset)?.into_list();
+                        Ok(Some(piece))
                     }
                     piece => Ok(piece),
                 });

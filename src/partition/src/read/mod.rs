@@ -1,6 +1,9 @@
 //! Reading a partition's stored batches for consumers, whatever the protocol is in which they are sent.
 
 pub mod divergence;
+mod stored;
+
+pub use stored::{StoredRead, read_stored};
 
 use crate::errors;
 use crate::replicas::Partition;
@@ -79,15 +82,7 @@ pub fn read_batches(
     if read.next_offset == from {
         return Ok(None);
     }
-    if let Err(reason) = check_batches(&read.data, limits.checked) {
-        log.report_damage(from, &reason.to_string());
-        let message = format!(
-            "records of {} from offset {from} on are damaged on this broker ({reason}); they are copied again from another replica \
-             if one has them",
-            partition.topic_partition()
-        );
-        return Err(ApiError::new(ErrorCode::StorageError, message));
-    }
+    check_damage(partition, from, &read.data, limits.checked)?;
     Ok(Some(StoredBatches {
         records: count_records(&read.data),
         data: read.data,
@@ -109,6 +104,20 @@ pub fn readable_end(partition: &Partition, bound: ReadBound) -> Offset {
         ReadBound::LastStable => partition.log().last_stable_offset(),
         _ => partition.log().high_watermark(),
     }
+}
+
+/// Checks the first `count` of the batches that were read at `from`, and reports damage to the log.
+fn check_damage(partition: &Partition, from: Offset, batches: &[u8], count: usize) -> Result<(), ApiError> {
+    if let Err(reason) = check_batches(batches, count) {
+        partition.log().report_damage(from, &reason.to_string());
+        let message = format!(
+            "records of {} from offset {from} on are damaged on this broker ({reason}); they are copied again from another replica \
+             if one has them",
+            partition.topic_partition()
+        );
+        return Err(ApiError::new(ErrorCode::StorageError, message));
+    }
+    Ok(())
 }
 
 /// Checks the checksums of the first `count` batches.

@@ -126,6 +126,7 @@ mod tests {
                     clean_shutdown_epoch: None,
                     damaged: false,
                     requires_access: false,
+                    kafka_endpoints: Vec::new(),
                 }),
             );
             let epoch = image.broker(id).unwrap().epoch;

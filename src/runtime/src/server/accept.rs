@@ -8,29 +8,42 @@ use futures_util::StreamExt;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
-use super::connection::{self, Shared};
+use super::addresses::{Addresses, Admitted};
+use super::connection::Shared;
+use super::refusals::Refusals;
 use crate::Shutdown;
+use crate::net::Connection;
 use crate::net::Incoming;
+use crate::tls::PortTls;
 
 /// The pause after an accept that failed because of this machine, for example because too many files are
 /// open. Without the pause, the next accept would fail at once.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(500);
 
-/// Serves the connections of `incoming` until `shutdown`. Does not wait for the connections to end.
-pub(super) async fn accept(
+/// The limits on the connections of a port.
+pub(super) struct Gate<'a> {
+    pub(super) max_connections: usize,
+    pub(super) addresses: &'a Arc<Addresses>,
+    pub(super) refusals: &'a Refusals,
+}
+
+/// Serves the connections of `incoming` until `shutdown`. `serve` gets the port's TLS, the connection, its place
+/// in the limits and its number. Does not wait for the connections to end.
+pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(
     mut incoming: Incoming,
-    shared: &Arc<Shared>,
+    gate: Gate<'_>,
     connections: &TaskTracker,
     shutdown: &Shutdown,
+    mut serve: impl FnMut(Option<Arc<PortTls>>, Connection, Admitted, u64) -> F,
 ) {
-    let permits = Arc::new(Semaphore::new(shared.config.max_connections.min(Semaphore::MAX_PERMITS)));
+    let permits = Arc::new(Semaphore::new(gate.max_connections.min(Semaphore::MAX_PERMITS)));
     let mut number = 0;
     let tls = incoming.tls.take().map(Arc::new);
     let serving = async {
         loop {
             if permits.available_permits() == 0 {
                 tracing::warn!(
-                    max_connections = shared.config.max_connections,
+                    max_connections = gate.max_connections,
                     "connection limit reached, new ones wait"
                 );
             }
@@ -39,17 +52,16 @@ pub(super) async fn accept(
                 None => return tracing::debug!("no more connections come"),
                 Some(Ok(accepted)) => {
                     let address = accepted.remote.map(|remote| remote.ip());
-                    let admitted = match shared.addresses.admit(address) {
+                    let admitted = match gate.addresses.admit(address) {
                         Ok(admitted) => admitted,
                         Err(limit) => {
                             // Dropping the connection closes it.
-                            shared.trace.metrics().refusals().refused(limit, address);
+                            gate.refusals.refused(limit, address);
                             continue;
                         }
                     };
                     number += 1;
-                    let serve =
-                        connection::serve(Arc::clone(shared), tls.clone(), accepted, admitted, number);
+                    let serve = serve(tls.clone(), accepted, admitted, number);
                     connections.spawn(async move {
                         serve.await;
                         drop(permit);

@@ -44,6 +44,11 @@ pub(super) struct Admitted {
 pub struct OpenHandshake(Weak<Admitted>);
 
 impl OpenHandshake {
+    /// The handshake of a connection.
+    pub(super) fn of(admitted: &Arc<Admitted>) -> OpenHandshake {
+        OpenHandshake(Arc::downgrade(admitted))
+    }
+
     /// Records that a call on the connection had a valid credential.
     pub fn end(&self) {
         if let Some(admitted) = self.0.upgrade() {

@@ -93,7 +93,7 @@ pub(super) async fn serve(
         if let Some(why) = refusal.as_ref().filter(|_| is_no_server) {
             shared.trace.metrics().refusals().no_server(remote.map(|remote| remote.ip()), why);
         }
-        Ok::<_, io::Error>(read_preface(io).await?.map(|io| (io, refusal, peer)))
+        Ok::<_, io::Error>(read_preface(io, remote).await?.map(|io| (io, refusal, peer)))
     };
     let opened = tokio::select! {
         opened = timeout(shared.config.handshake_timeout, open) => opened,

@@ -234,7 +234,16 @@ impl GrpcServer {
         tracing::info!(server = self.name, services = ?shared.routes.names(), "serving");
         // If this future is dropped early, its connections must end too.
         let cut_on_drop = CutOnDrop(shared.cut.clone());
-        accept::accept(incoming, &shared, &connections, &shutdown).await;
+        let (addresses, metrics) = (&shared.addresses, shared.trace.metrics());
+        let gate = accept::Gate {
+            max_connections: shared.config.max_connections,
+            addresses,
+            refusals: metrics.refusals(),
+        };
+        let serve = |tls, accepted, admitted, number| {
+            super::connection::serve(Arc::clone(&shared), tls, accepted, admitted, number)
+        };
+        accept::accept(incoming, gate, &connections, &shutdown, serve).await;
         tracing::info!(server = self.name, connections = connections.len(), "draining");
         self.health.end().await;
         let cut = accept::drain(&shared, &connections).await;

@@ -1,7 +1,9 @@
 //! Reads the first bytes of a connection. Connections that do not start with HTTP/2's preface are closed
 //! before they use further resources.
 
+use super::LogLimit;
 use std::io;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -18,9 +20,12 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HTTP1_ANSWER: &str = "HTTP/1.1 505 HTTP Version Not Supported\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
     This is a Thalweg server, and this port speaks gRPC over HTTP/2. Use the command `thalweg`, a gRPC client, or grpcurl.\n";
 
+/// Limits the warnings about Kafka's clients.
+static KAFKA_CLIENTS: LogLimit = LogLimit::new();
+
 /// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the
 /// connection without sending anything, as port probes do. Fails if the peer sends something else.
-pub(super) async fn read_preface(mut io: BoxedIo) -> io::Result<Option<Unread>> {
+pub(super) async fn read_preface(mut io: BoxedIo, remote: Option<SocketAddr>) -> io::Result<Option<Unread>> {
     let mut seen = [0; PREFACE.len()];
     let mut len = 0;
     while len < PREFACE.len() {
@@ -34,6 +39,13 @@ pub(super) async fn read_preface(mut io: BoxedIo) -> io::Result<Option<Unread>> 
             if seen[0].is_ascii_uppercase() {
                 io.write_all(HTTP1_ANSWER.as_bytes()).await?;
                 linger::close(io).await;
+            }
+            // A request in Kafka's protocol begins with its length in 4 bytes, and a client's first one is short.
+            if seen[0] == 0 && KAFKA_CLIENTS.is_due() {
+                tracing::warn!(
+                    ?remote,
+                    "a client seems to speak Kafka's protocol, and this port speaks gRPC; use the port of --kafka-listen"
+                );
             }
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak HTTP/2"));
         }
@@ -51,7 +63,7 @@ mod tests {
         let (mut client, server) = tokio::io::duplex(64);
         client.write_all(bytes).await.unwrap();
         drop(client);
-        read_preface(Box::new(server)).await
+        read_preface(Box::new(server), None).await
     }
 
     #[tokio::test]

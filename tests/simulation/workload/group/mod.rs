@@ -11,7 +11,7 @@ mod unary;
 pub use settle::settle;
 
 use crate::checker::OffsetRead;
-use crate::run_state::{GROUPS, GroupPlan, Phase, RunState, partitions};
+use crate::run_state::{CLASSIC_GROUP, GROUPS, GroupPlan, Phase, RunState, partitions};
 use crate::workload::api::Api;
 use member_slot::MemberSlot;
 use std::collections::BTreeMap;
@@ -34,6 +34,12 @@ pub fn consume(run_state: &Rc<RunState>, bootstrap: &[String], index: usize) {
             tokio::task::spawn_local(look(Rc::clone(run_state), bootstrap.to_vec(), group));
         }
     }
+}
+
+/// Has the checker look at the group with Kafka's classic protocol, and reads its offsets over gRPC.
+pub fn watch_classic_group(run_state: &Rc<RunState>, bootstrap: &[String]) {
+    run_state.history.borrow_mut().groups.groups.push((CLASSIC_GROUP.group, true));
+    tokio::task::spawn_local(look(Rc::clone(run_state), bootstrap.to_vec(), CLASSIC_GROUP));
 }
 
 /// Runs one member after another until the end of the run. After all faults have ended, the last member

@@ -64,14 +64,18 @@ class CreateTopicsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CreateTopicResult, _Mapping]]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
 
 class CreateTopicResult(_message.Message):
-    __slots__ = ("name", "topic", "error")
+    __slots__ = ("name", "topic", "error", "partition_count", "replication_factor")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic: Topic
     error: _common_pb2.Error
-    def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+    partition_count: int
+    replication_factor: int
+    def __init__(self, name: _Optional[str] = ..., topic: _Optional[_Union[Topic, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ...) -> None: ...
 
 class DeleteTopicsRequest(_message.Message):
     __slots__ = ("names", "validate_only")

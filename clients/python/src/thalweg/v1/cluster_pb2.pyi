@@ -85,7 +85,7 @@ class GroupsWait(_message.Message):
     def __init__(self, brokers: _Optional[int] = ..., needed_brokers: _Optional[int] = ...) -> None: ...
 
 class Broker(_message.Message):
-    __slots__ = ("id", "endpoint", "rack", "fenced", "epoch", "stopping", "draining", "replica_count", "leader_count", "drain_nowhere_to_go", "drain_offline", "drain_waiting")
+    __slots__ = ("id", "endpoint", "rack", "fenced", "epoch", "stopping", "draining", "replica_count", "leader_count", "drain_nowhere_to_go", "drain_offline", "drain_waiting", "kafka_endpoints")
     ID_FIELD_NUMBER: _ClassVar[int]
     ENDPOINT_FIELD_NUMBER: _ClassVar[int]
     RACK_FIELD_NUMBER: _ClassVar[int]
@@ -98,6 +98,7 @@ class Broker(_message.Message):
     DRAIN_NOWHERE_TO_GO_FIELD_NUMBER: _ClassVar[int]
     DRAIN_OFFLINE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_WAITING_FIELD_NUMBER: _ClassVar[int]
+    KAFKA_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     id: int
     endpoint: str
     rack: str
@@ -110,7 +111,8 @@ class Broker(_message.Message):
     drain_nowhere_to_go: int
     drain_offline: int
     drain_waiting: int
-    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: bool = ..., epoch: _Optional[int] = ..., stopping: bool = ..., draining: bool = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., drain_nowhere_to_go: _Optional[int] = ..., drain_offline: _Optional[int] = ..., drain_waiting: _Optional[int] = ...) -> None: ...
+    kafka_endpoints: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: bool = ..., epoch: _Optional[int] = ..., stopping: bool = ..., draining: bool = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., drain_nowhere_to_go: _Optional[int] = ..., drain_offline: _Optional[int] = ..., drain_waiting: _Optional[int] = ..., kafka_endpoints: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Coordinator(_message.Message):
     __slots__ = ("id", "endpoint", "rack", "fenced", "stopping", "epoch", "shard_count")

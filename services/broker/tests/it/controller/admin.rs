@@ -30,7 +30,7 @@ impl AdminService for FakeController {
                 internal: false,
             }));
             let error = created.clone().err().map(|refusal| ApiError::from(refusal).to_proto());
-            answer.results.push(v1::CreateTopicResult { name: topic.name, topic: None, error });
+            answer.results.push(v1::CreateTopicResult { name: topic.name, error, ..Default::default() });
             answer.metadata_version = self.image().version().get();
         }
         Ok(Answer::new(answer))

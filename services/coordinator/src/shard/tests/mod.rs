@@ -61,6 +61,7 @@ impl Rig {
             clean_shutdown_epoch: None,
             damaged: false,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         };
         run(&mut image, Command::RegisterBroker(broker));
         let epoch = image.broker(BrokerId(1)).unwrap().epoch;

@@ -169,6 +169,7 @@ impl Fake {
             clean_shutdown_epoch: None,
             damaged: false,
             requires_access: false,
+            kafka_endpoints: Vec::new(),
         };
         self.propose(Command::RegisterBroker(register)).unwrap();
         self.unfence(id.get());

@@ -115,6 +115,14 @@ fn change(change: &Change) -> Value {
             "client": value.as_ref().map(|value| &*value.client_id),
             "gone": value.is_none(),
         }),
+        Change::Classic(None) => json!({"kind": "generation", "deleted": true}),
+        Change::Classic(Some(generation)) => json!({
+            "kind": "generation",
+            "generation": generation.number,
+            "protocol_type": &*generation.protocol_type,
+            "protocol": &*generation.protocol,
+            "members": generation.members.keys().map(|id| id.as_str()).collect::<Vec<_>>(),
+        }),
         Change::Target(member, target) => json!({
             "kind": "target",
             "member": member.as_str(),

@@ -55,6 +55,12 @@ fn text(group: &proto::GroupDescription) -> Vec<String> {
         group.group_epoch,
         total_lag(group).map_or("unknown".to_owned(), |lag| lag.to_string()),
     )];
+    if !group.protocol_type.is_empty() {
+        lines.push(format!(
+            "The members use Kafka's classic protocol, with the type {:?}.",
+            group.protocol_type
+        ));
+    }
     if !group.members.is_empty() {
         lines.push(String::new());
         lines.extend(table(&members(group)));
@@ -188,6 +194,7 @@ fn as_json(group: &proto::GroupDescription) -> Value {
         "state": state_name(group.state()),
         "coordinator": {"id": group.coordinator_id, "endpoint": group.coordinator_endpoint},
         "assignor": group.assignor,
+        "protocol_type": group.protocol_type,
         "group_epoch": group.group_epoch,
         "assignment_epoch": group.assignment_epoch,
         "lag": total_lag(group),

@@ -7,6 +7,7 @@ use crate::global::Global;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_broker::KafkaConfig;
 use thalweg_broker::{
     Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, WallClock,
 };
@@ -57,6 +58,7 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
         process.metrics.remove("broker", id);
         broker.observe(&process.metrics);
         if !std::mem::replace(&mut is_ready, true) {
+            super::print_kafka_address(&broker);
             process.set_ready(broker.listen_addr(), &["thalweg.broker"]).await;
         }
         let metadata = Arc::clone(broker.metadata());
@@ -95,7 +97,26 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
     require_advertise("--listen", listen, args.advertise.as_ref(), "--advertise")?;
     let internal = args.internal_advertise.as_ref().or(args.advertise.as_ref());
     require_advertise("--internal-listen", internal_listen, internal, "--internal-advertise")?;
+    let access = args.access.config()?;
+    let mut kafka = None;
+    if let Some(address) = &args.kafka_listen {
+        let listen = super::resolve_kafka(address, &access).await?;
+        require_advertise(
+            "--kafka-listen",
+            listen,
+            args.kafka_advertise.as_ref().or(args.advertise.as_ref()),
+            "--kafka-advertise",
+        )?;
+        let advertise = args.kafka_advertise.map(|advertise| advertise.to_string());
+        kafka = Some(KafkaConfig {
+            listen,
+            or_free_port: false,
+            advertise,
+            auto_create_topics: args.kafka_auto_create_topics,
+        });
+    }
     Ok(BrokerConfig {
+        kafka,
         listen,
         advertise: args.advertise.map(|advertise| advertise.to_string()),
         internal_listen,
@@ -107,7 +128,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
             throttled_rate: args.replication_throttled_rate,
         },
         cleaner: args.cleaner.config(),
-        access: args.access.config()?,
+        access,
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,
         drop_damaged_records: args.repair.drop_damaged_records,

@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, WallClock};
+use thalweg_broker::{AccessConfig, AccessMode, Broker, BrokerConfig, BrokerHandle, KafkaConfig, WallClock};
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;
@@ -21,9 +21,15 @@ use thalweg_core::{BrokerId, ClusterId, CoordinatorId, NodeId};
 use thalweg_log::meta_properties::MetaProperties;
 use thalweg_log::storage::OsStorage;
 use thalweg_runtime::config::ConfigFile;
+use thalweg_runtime::config::HostPort;
 use thalweg_runtime::observe::Registry;
 use thalweg_runtime::{ServerTls, Shutdown};
 use tokio::task::{JoinError, JoinSet};
+
+/// The usual port of Kafka.
+const KAFKA_PORT: u16 = 9092;
+/// A developer waits for the first records of a new group, and its members seldom start together.
+const INITIAL_REBALANCE_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The numbers of brokers and controllers to start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,7 +177,9 @@ impl Nodes {
         tls: Option<&ServerTls>,
     ) -> Result<bool, CliError> {
         // Check this before anything starts.
-        let (groups, transactions) = (args.groups.config()?, args.transactions.config()?);
+        let mut groups = args.groups;
+        groups.group_initial_rebalance_delay.get_or_insert(INITIAL_REBALANCE_DELAY);
+        let (groups, transactions) = (groups.config()?, args.transactions.config()?);
         let counts = Counts::of(args)?;
         self.controllers = start_controllers(args, counts, listen, tls, &self.stop_controllers).await?;
         let controllers: Vec<String> =
@@ -328,20 +336,27 @@ async fn start_brokers(
     started: &mut Vec<BrokerHandle>,
 ) -> Result<(), CliError> {
     let access = AccessConfig { ignores_other_brokers: true, ..args.access.config()? };
+    let kafka = first_kafka_port(args, brokers, listen, &access).await?;
     for index in 0..brokers {
-        let port = match listen.port() {
-            0 => 0,
-            first => first.checked_add(index).ok_or_else(|| {
-                CliError::usage(format_args!("--listen {listen}: the port is too high for {brokers} brokers"))
-            })?,
-        };
-        let config = BrokerConfig {
-            listen: SocketAddr::new(listen.ip(), port),
-            advertise: args.advertise.as_ref().map(|advertise| {
-                let mut advertise = advertise.clone();
-                advertise.port = advertise.port.saturating_add(index);
-                advertise.to_string()
+        let nth = |flag: &str, first: SocketAddr| match first.port() {
+            0 => Ok(first),
+            port => port.checked_add(index).map(|port| SocketAddr::new(first.ip(), port)).ok_or_else(|| {
+                CliError::usage(format_args!("{flag} {first}: the port is too high for {brokers} brokers"))
             }),
+        };
+        let advertised = |first: &HostPort| {
+            HostPort { port: first.port.saturating_add(index), ..first.clone() }.to_string()
+        };
+        let kafka = kafka.map(|first| nth("--kafka-listen", first)).transpose()?.map(|listen| KafkaConfig {
+            listen,
+            or_free_port: args.kafka_listen.is_none(),
+            advertise: args.kafka_advertise.as_ref().map(advertised),
+            auto_create_topics: args.kafka_auto_create_topics,
+        });
+        let config = BrokerConfig {
+            listen: nth("--listen", listen)?,
+            advertise: args.advertise.as_ref().map(advertised),
+            kafka,
             cleaner: args.cleaner.config(),
             drop_damaged_records: args.repair.drop_damaged_records.clone(),
             tls: tls.cloned(),
@@ -358,6 +373,24 @@ async fn start_brokers(
         started.push(broker.map_err(broker_start_error)?);
     }
     Ok(())
+}
+
+/// The first broker's address for Kafka's protocol. With access control, there is none by default.
+async fn first_kafka_port(
+    args: &DevArgs,
+    brokers: u16,
+    listen: SocketAddr,
+    access: &AccessConfig,
+) -> Result<Option<SocketAddr>, CliError> {
+    if let Some(address) = &args.kafka_listen {
+        return super::resolve_kafka(address, access).await.map(Some);
+    }
+    // The ports of --listen come first. Who asks for free ports there runs several clusters.
+    let is_usual = listen.port() != 0 && listen.port().abs_diff(KAFKA_PORT) >= brokers;
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, if is_usual { KAFKA_PORT } else { 0 }));
+    // A broker would advertise another host for a port on which it listens only here.
+    let is_local = args.advertise.is_none();
+    Ok(Some(address).filter(|_| access.mode == AccessMode::Off && is_local))
 }
 
 /// Returns the folder of a node: `logs`, `logs-1`, `logs-2` and so on. The first folder has no number, so
@@ -378,6 +411,7 @@ async fn print_welcome(process: &Process, brokers: &[BrokerHandle], files: FileF
     for other in others {
         print_status(&format!("broker on {}", other.listen_addr()));
     }
+    brokers.iter().for_each(super::print_kafka_address);
     print_status(&next_commands(&endpoints, files));
 }
 

@@ -50,6 +50,18 @@ fn varint(value: i64) -> Vec<u8> {
 }
 
 #[test]
+fn what_default_producers_get_wrong_is_accepted_and_the_timestamp_corrected() {
+    for codec in [Compression::None, Compression::Zstd] {
+        let valid = good(codec);
+        let check = |change: fn(&mut BatchHeader)| {
+            ValidBatch::check(resealed(&valid, change).into(), &Limits::default()).unwrap()
+        };
+        assert_eq!(check(|h| h.max_timestamp = Timestamp::NONE).bytes(), &valid);
+        check(|h| (h.producer_epoch, h.base_sequence) = (ProducerEpoch(0), Sequence(0)));
+    }
+}
+
+#[test]
 fn the_parts_of_the_table_make_valid_batches() {
     for codec in Compression::ALL {
         check(&good(codec)).unwrap();
@@ -138,14 +150,7 @@ fn every_malformed_header_has_its_error() {
             header(|h| (h.producer_id, h.producer_epoch) = (ProducerId(1), ProducerEpoch(0))),
             BatchError::ProducerFields,
         ),
-        ("an epoch alone", header(|h| h.producer_epoch = ProducerEpoch(0)), BatchError::ProducerFields),
-        ("a sequence alone", header(|h| h.base_sequence = Sequence(0)), BatchError::ProducerFields),
         ("producer -2", header(|h| h.producer_id = ProducerId(-2)), BatchError::ProducerFields),
-        (
-            "a largest timestamp that is none",
-            header(|h| h.max_timestamp = Timestamp(AT.as_millis() + 8)),
-            BatchError::MaxTimestamp { header: AT.as_millis() + 8, records: AT.as_millis() + 7 },
-        ),
     ];
     for (name, bytes, expected) in cases {
         assert_eq!(check(&bytes).unwrap_err(), expected, "{name}");
@@ -277,7 +282,7 @@ fn limits_are_exact_and_have_their_error_codes() {
         (BatchError::Inflate(InflateError::TooLarge { limit: 1 }), ErrorCode::MessageTooLarge),
         (BatchError::Codec(6), ErrorCode::UnsupportedCompression),
         (BatchError::LogAppendTime, ErrorCode::InvalidTimestamp),
-        (BatchError::MaxTimestamp { header: 1, records: 2 }, ErrorCode::InvalidTimestamp),
+        (BatchError::LogAppendTime, ErrorCode::InvalidTimestamp),
         (BatchError::Control, ErrorCode::CorruptBatch),
         (BatchError::Crc { expected: 1, actual: 2 }, ErrorCode::CorruptBatch),
     ] {

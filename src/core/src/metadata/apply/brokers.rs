@@ -48,6 +48,7 @@ pub(super) fn register(image: &mut MetadataImage, command: &RegisterBroker) -> R
         draining: before.as_ref().is_some_and(|before| before.draining),
         needed_log_dirs: Vec::new(),
         requires_access: command.requires_access,
+        kafka_endpoints: command.kafka_endpoints.clone(),
     };
     put(image, registration.clone());
     if let Some(before) = before {

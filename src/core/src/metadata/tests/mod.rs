@@ -180,6 +180,7 @@ pub(super) fn registration(id: i32, incarnation: u8) -> RegisterBroker {
         clean_shutdown_epoch: None,
         damaged: false,
         requires_access: false,
+        kafka_endpoints: Vec::new(),
     }
 }
 

@@ -1,0 +1,223 @@
+//! One connection. Its answers leave in the order of the requests.
+//!
+//! A Produce is appended as soon as it is read, also while earlier ones wait for their acknowledgements. Every
+//! other request begins when all earlier ones are answered, and no request begins before it is answered.
+
+use super::KafkaPort;
+use super::call::Call;
+use super::frames::{Frames, SMALL_BYTES};
+use crate::access::Shown;
+use crate::byte_budget::{ByteBudget, Charge};
+use crate::caller::Caller;
+use bytes::{Buf, Bytes};
+use futures_util::FutureExt;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io::IoSlice;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_kafka::{Answering, ProtocolError, Session, is_harmful_if_late, is_produce};
+use thalweg_runtime::server::Accepted;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::unconstrained;
+use tokio::time::{sleep, timeout};
+
+/// The most requests that have begun and are not answered. Clients send 5.
+const MAX_BEGUN: usize = 64;
+/// The most pieces of responses in one write to the socket.
+const MAX_PIECES: usize = 128;
+/// How long the requests of a closed connection go on. A client may leave its group and close at once.
+const AFTER_CLOSE: Duration = Duration::from_secs(1);
+/// What the audit log names as the method of a request.
+const PATH: &str = "kafka";
+
+/// Why a connection ends.
+#[derive(Debug)]
+pub enum End {
+    /// The peer has closed it, or it is broken.
+    Closed,
+    /// The peer has sent or read nothing for too long.
+    Silent,
+    /// The peer has sent something that has no answer.
+    Protocol(ProtocolError),
+}
+
+impl From<ProtocolError> for End {
+    fn from(error: ProtocolError) -> End {
+        End::Protocol(error)
+    }
+}
+
+/// A request that has begun, and what must live until its response is sent.
+struct Begun {
+    answer: Answering,
+    held: Held,
+}
+
+struct Held {
+    call: Arc<Call>,
+    /// The bytes of the request, against the limit of the connection.
+    _bytes: Charge,
+    /// Lets the next request begin when it is dropped.
+    _answered: Option<oneshot::Sender<()>>,
+}
+
+/// Serves a connection until it ends or the broker stops.
+pub async fn serve(port: Arc<KafkaPort>, mut accepted: Accepted) {
+    let address = accepted.remote.map(|remote| remote.ip());
+    let shown = Shown::Nothing("Kafka's protocol has no authentication yet");
+    let Ok(access) = port.operations.access_control().authenticate(shown, address, PATH).await else {
+        return;
+    };
+    let caller = Caller::client(access, address, None);
+    let (from, to) = tokio::io::split(&mut accepted.io);
+    let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
+    let answering = answer_all(&port, to, to_answer);
+    tokio::pin!(answering);
+    let beginning = async {
+        tokio::select! {
+            Err(end) = begin_all(&port, from, &caller, begun, || accepted.handshake.end()) => (end, AFTER_CLOSE),
+            () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
+        }
+    };
+    let end = tokio::select! {
+        (end, rest) = beginning => {
+            let _ = timeout(rest, &mut answering).await;
+            end
+        }
+        end = &mut answering => end,
+    };
+    match end {
+        End::Protocol(error) if port.warnings.is_due() => {
+            tracing::warn!(remote = ?accepted.remote, %error, "a connection to the port for Kafka's protocol is closed");
+        }
+        end => tracing::debug!(remote = ?accepted.remote, ?end, "a connection for Kafka's protocol ends"),
+    }
+}
+
+/// Reads the requests and begins them. `on_request` is called for each.
+async fn begin_all(
+    port: &KafkaPort,
+    from: impl AsyncRead + Unpin,
+    caller: &Caller,
+    begun: mpsc::Sender<Begun>,
+    on_request: impl Fn(),
+) -> Result<Infallible, End> {
+    let (mut frames, mut session) = (Frames::new(port, from), Session::new(Arc::clone(&port.settings)));
+    let in_flight = ByteBudget::new(port.in_flight_bytes);
+    let mut earlier: Option<oneshot::Receiver<()>> = None;
+    loop {
+        in_flight.room().await;
+        // Reading on while a request waits shows when the peer closes the connection.
+        let (len, head) = frames.head(|| in_flight.used() > 0).await?;
+        let (is_produce, is_harmful_if_late) = (is_produce(head), is_harmful_if_late(head));
+        // A request that cannot begin stays in the socket.
+        if let Some(answered) = earlier.take() {
+            tokio::select! {
+                biased;
+                _ = answered => {}
+                () = frames.closed().then(|()| sleep(AFTER_CLOSE)) => return Err(End::Closed),
+            }
+        }
+        let slot = begun.reserve().await.map_err(|_| End::Closed)?;
+        if is_produce {
+            port.operations.room_for_writes().await;
+        }
+        let frame = frames.whole(len).await?;
+        on_request();
+        if is_produce && len > SMALL_BYTES {
+            // Others may have taken the room meanwhile. A request that waits counts like an incomplete one.
+            let _waiting = port.half_received.charge(len - SMALL_BYTES);
+            port.operations.room_for_writes().await;
+        }
+        // If this broker was paused, the client may have given up and used another one.
+        if is_harmful_if_late && unconstrained(frames.closed()).now_or_never().is_some() {
+            return Err(End::Closed);
+        }
+        let bytes = in_flight.charge(frame.len());
+        let call = Arc::new(Call::new(Arc::clone(&port.operations), caller.clone()));
+        let answer = session.begin(frame, Arc::<Call>::clone(&call))?;
+        let mut answered = None;
+        if !is_produce {
+            let (sender, receiver) = oneshot::channel();
+            (answered, earlier) = (Some(sender), Some(receiver));
+        }
+        slot.send(Begun { answer, held: Held { call, _bytes: bytes, _answered: answered } });
+    }
+}
+
+/// Waits for the answers and sends them. Those that are ready together share a write.
+async fn answer_all(
+    port: &KafkaPort,
+    mut to: impl AsyncWrite + Unpin,
+    mut begun: mpsc::Receiver<Begun>,
+) -> End {
+    let mut unsent = Unsent::default();
+    let answering = async {
+        loop {
+            let Some(Begun { answer, held }) = unsent.send_unless_ready(port, &mut to, begun.recv()).await?
+            else {
+                return Ok(());
+            };
+            let response = unsent.send_unless_ready(port, &mut to, answer).await??;
+            held.call.count_response(response.iter().map(Bytes::len).sum());
+            unsent.pieces.extend(response);
+            unsent.held.push(held);
+        }
+    };
+    let ended: Result<(), End> = answering.await;
+    let sent = unsent.send(port, &mut to).await;
+    ended.and(sent).err().unwrap_or(End::Closed)
+}
+
+/// Responses that are not written to the socket yet.
+#[derive(Default)]
+struct Unsent {
+    pieces: VecDeque<Bytes>,
+    held: Vec<Held>,
+}
+
+impl Unsent {
+    /// Waits for `next`. Sends the responses first, unless `next` is ready at once and they are few.
+    async fn send_unless_ready<T>(
+        &mut self,
+        port: &KafkaPort,
+        to: &mut (impl AsyncWrite + Unpin),
+        next: impl Future<Output = T>,
+    ) -> Result<T, End> {
+        tokio::pin!(next);
+        if !self.held.is_empty() {
+            if self.held.len() < MAX_BEGUN
+                && let Some(ready) = next.as_mut().now_or_never()
+            {
+                return Ok(ready);
+            }
+            self.send(port, to).await?;
+        }
+        Ok(next.await)
+    }
+
+    async fn send(&mut self, port: &KafkaPort, to: &mut (impl AsyncWrite + Unpin)) -> Result<(), End> {
+        let stall_timeout = port.server.stall_timeout.unwrap_or(Duration::MAX);
+        let mut pieces = std::mem::take(&mut self.pieces);
+        while !pieces.is_empty() {
+            let slices = Vec::from_iter(pieces.iter().take(MAX_PIECES).map(|piece| IoSlice::new(piece)));
+            let written =
+                timeout(stall_timeout, to.write_vectored(&slices)).await.map_err(|_| End::Silent)?;
+            let mut written = written.ok().filter(|written| *written > 0).ok_or(End::Closed)?;
+            while let Some(piece) = pieces.front_mut().filter(|_| written > 0) {
+                let len = written.min(piece.len());
+                piece.advance(len);
+                written -= len;
+                if piece.is_empty() {
+                    pieces.pop_front();
+                }
+            }
+        }
+        self.pieces = pieces;
+        timeout(stall_timeout, to.flush()).await.map_err(|_| End::Silent)?.map_err(|_| End::Closed)?;
+        self.held.clear();
+        Ok(())
+    }
+}

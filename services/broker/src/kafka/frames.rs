@@ -1,0 +1,106 @@
+//! [`Frames`]: reads the requests of a connection, within the limits for incomplete ones.
+
+use super::KafkaPort;
+use super::connection::End;
+use bytes::{Bytes, BytesMut};
+use std::time::Duration;
+use thalweg_kafka::frame_len;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::time::{Instant, timeout_at};
+
+/// A connection that sends nothing for this long is closed. The Java client closes its own after 9 minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// A request that is read although there is no room for it must be complete within this time.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many bytes are read before the length of a request is known. So many never wait for room.
+pub const SMALL_BYTES: usize = 16 << 10;
+/// The most memory that is reserved for a request at first. More follows with the bytes that arrive.
+const FIRST_RESERVED_BYTES: usize = 2 << 20;
+
+/// The requests of one connection.
+pub struct Frames<'a, R> {
+    port: &'a KafkaPort,
+    from: R,
+    buffer: BytesMut,
+    /// How long the next request may take to begin.
+    idle_timeout: Duration,
+}
+
+impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
+    /// Reads from a new connection.
+    pub fn new(port: &'a KafkaPort, from: R) -> Frames<'a, R> {
+        Frames { port, from, buffer: BytesMut::new(), idle_timeout: port.server.handshake_timeout }
+    }
+
+    /// Waits for the next request. Returns its length and its first bytes. Time counts as idle only after
+    /// `is_busy` has become false.
+    pub async fn head(&mut self, is_busy: impl Fn() -> bool) -> Result<(usize, &[u8]), End> {
+        loop {
+            if let Some(len) = frame_len(&self.buffer)? {
+                return Ok((len, &self.buffer));
+            }
+            if self.buffer.capacity() - self.buffer.len() < SMALL_BYTES / 16 {
+                self.buffer.reserve(SMALL_BYTES);
+            }
+            match self.read(Instant::now() + self.idle_timeout).await {
+                Err(End::Silent) if is_busy() => {}
+                read => read?,
+            }
+        }
+    }
+
+    /// Returns when the peer has closed the connection, if that shows within [`SMALL_BYTES`].
+    pub async fn closed(&mut self) {
+        while self.buffer.len() < SMALL_BYTES {
+            self.buffer.reserve(SMALL_BYTES - self.buffer.len());
+            if let Ok(0) | Err(_) = self.from.read_buf(&mut self.buffer).await {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// The whole request of which [`Frames::head`] has returned the length.
+    pub async fn whole(&mut self, len: usize) -> Result<Bytes, End> {
+        if self.buffer.len() < len {
+            self.read_rest(len).await?;
+        }
+        self.idle_timeout = IDLE_TIMEOUT;
+        let frame = self.buffer.split_to(len).freeze();
+        if len > SMALL_BYTES {
+            // What follows must not keep the large buffer alive.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(frame)
+    }
+
+    /// Reads until the buffer has `len` bytes.
+    async fn read_rest(&mut self, len: usize) -> Result<(), End> {
+        let budget = &self.port.half_received;
+        let (mut held, mut turn) = (budget.charge(0), None);
+        let stall_timeout = self.port.server.stall_timeout.unwrap_or(IDLE_TIMEOUT).min(self.idle_timeout);
+        while self.buffer.len() < len {
+            if len > SMALL_BYTES && turn.is_none() && !budget.has_room() {
+                turn = budget.room_or_turn().await.map(|permit| (permit, Instant::now() + TURN_TIMEOUT));
+            }
+            let (received, missing) = (self.buffer.len(), len - self.buffer.len());
+            if self.buffer.capacity() - received < missing.min(SMALL_BYTES)
+                || (received <= SMALL_BYTES && self.buffer.capacity() < len)
+            {
+                self.buffer.reserve(missing.min(FIRST_RESERVED_BYTES.max(8 * received)));
+            }
+            self.read(turn.as_ref().map_or_else(|| Instant::now() + stall_timeout, |(_, until)| *until))
+                .await?;
+            held.resize(self.buffer.len().saturating_sub(SMALL_BYTES));
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self, until: Instant) -> Result<(), End> {
+        match timeout_at(until, self.from.read_buf(&mut self.buffer)).await {
+            Err(_) => Err(End::Silent),
+            Ok(Ok(0) | Err(_)) => Err(End::Closed),
+            Ok(Ok(_)) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! Brokers and where topics are: Metadata, DescribeCluster, FindCoordinator and DescribeLogDirs.
+
+use crate::codes;
+use crate::operations::LogDirectory;
+use crate::session::Call;
+use kafka_wire::describe_cluster_response::DescribeClusterBroker;
+use kafka_wire::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_wire::find_coordinator_response::Coordinator;
+use kafka_wire::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_wire::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+};
+use kafka_wire_core::{StrBytes, Uuid};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_core::metadata::Endpoint;
+use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::{ErrorCode, TopicId, TopicName};
+use thalweg_proto::{ApiError, v1};
+
+/// The most topics that one Metadata request creates. The client asks again for the others.
+const MAX_AUTO_CREATED: usize = 100;
+/// The most topics that one operation may name.
+pub(crate) const MAX_TOPICS: usize = 1_000;
+
+/// Describes these topics, or all. The answer also has the brokers.
+pub(crate) async fn look_up(call: &Call, names: Option<&[String]>) -> Result<v1::MetadataResponse, ApiError> {
+    let ask = |topics: &[String]| call.operations.metadata(v1::MetadataRequest { topics: topics.to_vec() });
+    let Some(names) = names else {
+        // The operation describes internal topics only if they are named.
+        let (mut all, internal) =
+            (ask(&[]).await?, ask(&[OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(str::to_owned)).await?);
+        all.topics.extend(
+            internal
+                .topics
+                .into_iter()
+                .filter(|result| result.topic.as_ref().is_some_and(|topic| topic.internal)),
+        );
+        return Ok(all);
+    };
+    // No topic has the empty name, so this asks for the brokers alone.
+    let mut answer = v1::MetadataResponse { topics: Vec::new(), ..ask(&[String::new()]).await? };
+    for some in names.chunks(MAX_TOPICS) {
+        let more = ask(some).await?;
+        answer.topics.extend(more.topics);
+        answer.brokers = more.brokers;
+    }
+    Ok(answer)
+}
+
+/// The id of a topic, as Kafka's messages have it.
+pub(crate) fn topic_id(topic: &v1::Topic) -> Uuid {
+    topic.topic_id.parse::<TopicId>().map_or(Uuid::ZERO, |id| Uuid::from_bytes(id.0))
+}
+
+/// The brokers that have a port for Kafka's protocol, with its address.
+fn with_address(brokers: &[v1::Broker]) -> impl Iterator<Item = (&v1::Broker, Endpoint)> {
+    brokers.iter().filter_map(|broker| Some((broker, broker.kafka_endpoints.first()?.parse().ok()?)))
+}
+
+/// The brokers that Kafka's clients can use now.
+pub(crate) fn live(brokers: &[v1::Broker]) -> Vec<MetadataResponseBroker> {
+    let live = with_address(brokers).filter(|(broker, _)| !broker.fenced);
+    live.map(|(broker, at)| {
+        message!(MetadataResponseBroker {
+            node_id: broker.id,
+            host: at.host.into(),
+            port: at.port.into(),
+            rack: text(&broker.rack)
+        })
+    })
+    .collect()
+}
+
+/// A text that is null if it is empty.
+pub(crate) fn text(value: &str) -> Option<StrBytes> {
+    (!value.is_empty()).then(|| value.into())
+}
+
+/// The broker that clients call for a group. Any broker can serve it. This choice spreads the groups, and
+/// changes only for those of a broker that comes or goes.
+pub(crate) fn broker_of<'a>(
+    live: &'a [MetadataResponseBroker],
+    group: &str,
+) -> Option<&'a MetadataResponseBroker> {
+    let group = u64::from(crc32c::crc32c(group.as_bytes()));
+    live.iter().max_by_key(|broker| {
+        // A checksum alone is linear, and would prefer some brokers.
+        let mixed =
+            (group << 32 | u64::from(broker.node_id.cast_unsigned())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (mixed ^ mixed >> 32).wrapping_mul(0xd6e8_feb8_6659_fd93)
+    })
+}
+
+pub(crate) async fn metadata(call: &Call, request: MetadataRequest) -> MetadataResponse {
+    let version = call.header.version;
+    // Version 0 has no null, and asks for all topics with an empty list.
+    let wanted = request.topics.filter(|topics| version > 0 || !topics.is_empty());
+    let named = wanted.iter().flatten().filter(|topic| topic.topic_id.is_zero());
+    let names = BTreeSet::from_iter(named.map(|topic| topic.name.as_deref().unwrap_or_default().to_owned()));
+    let names = Vec::from_iter(names);
+    let ids = wanted.iter().flatten().filter(|topic| !topic.topic_id.is_zero());
+    let ids = BTreeSet::from_iter(ids.map(|topic| topic.topic_id.to_bytes()));
+    let mut found = look_up(call, wanted.as_ref().map(|_| &names[..])).await;
+    let mut not_created = BTreeMap::new();
+    if call.settings.auto_create_topics
+        && request.allow_auto_topic_creation
+        && let Some(errors) = create_missing(call, found.as_ref().map_or(&[], |found| &found.topics)).await
+    {
+        (not_created, found) = (errors, look_up(call, Some(&names)).await);
+    }
+    // Without brokers, a client keeps the metadata that it has, and asks again.
+    let found = found.unwrap_or_default();
+    let cluster = Cluster { version, live: live(&found.brokers), brokers: &found.brokers };
+    let mut topics = Vec::from_iter(found.topics.iter().map(|result| cluster.topic(result)));
+    for topic in topics.iter_mut().filter(|topic| topic.error_code == codes::UNKNOWN_TOPIC_OR_PARTITION) {
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.error_code = not_created.get(name).copied().unwrap_or(topic.error_code);
+    }
+    if !ids.is_empty() {
+        topics.extend(by_id(call, &cluster, ids).await);
+    }
+    message!(MetadataResponse {
+        cluster_id: text(&call.settings.cluster_id.0),
+        controller_id: controller(&cluster.live),
+        brokers: cluster.live,
+        topics,
+    })
+}
+
+/// The broker to which admin clients send their changes. Any broker passes them on to the controllers.
+fn controller(live: &[MetadataResponseBroker]) -> i32 {
+    live.first().map_or(-1, |broker| broker.node_id)
+}
+
+/// Creates the topics that do not exist. Returns the codes of those that cannot be created; `None` if no topic
+/// is missing.
+async fn create_missing(call: &Call, results: &[v1::DescribeTopicResult]) -> Option<BTreeMap<String, i16>> {
+    let is_missing = |result: &&v1::DescribeTopicResult| {
+        let is_unknown =
+            codes::outcome(result.error.as_ref()).is_err_and(|error| error.code == ErrorCode::UnknownTopic);
+        is_unknown && TopicName::new(&result.name).is_ok()
+    };
+    let missing = results.iter().filter(is_missing).take(MAX_AUTO_CREATED);
+    let missing = Vec::from_iter(
+        missing.map(|result| v1::NewTopic { name: result.name.clone(), ..Default::default() }),
+    );
+    if missing.is_empty() {
+        return None;
+    }
+    let created = crate::topics::create_all(call, missing, false).await.into_iter();
+    let code = |error: ApiError| match codes::of_topic(&error) {
+        code @ (codes::INVALID_TOPIC_EXCEPTION | codes::TOPIC_AUTHORIZATION_FAILED) => code,
+        _ => codes::UNKNOWN_TOPIC_OR_PARTITION,
+    };
+    Some(created.filter_map(|(name, created)| Some((name, code(created.err()?)))).collect())
+}
+
+async fn by_id(
+    call: &Call,
+    cluster: &Cluster<'_>,
+    mut ids: BTreeSet<[u8; 16]>,
+) -> Vec<MetadataResponseTopic> {
+    let all = look_up(call, None).await.unwrap_or_default().topics;
+    let found = all
+        .iter()
+        .filter(|result| result.topic.as_ref().is_some_and(|topic| ids.remove(topic_id(topic).as_bytes())));
+    let mut topics = Vec::from_iter(found.map(|result| cluster.topic(result)));
+    // The name can be null only from version 12 on.
+    let name = (cluster.version < 12).then(StrBytes::default);
+    topics.extend(ids.into_iter().map(|id| {
+        message!(MetadataResponseTopic {
+            error_code: codes::UNKNOWN_TOPIC_ID,
+            name: name.clone(),
+            topic_id: Uuid::from_bytes(id)
+        })
+    }));
+    topics
+}
+
+/// The brokers, for the description of topics in one version of Metadata.
+struct Cluster<'a> {
+    version: i16,
+    live: Vec<MetadataResponseBroker>,
+    brokers: &'a [v1::Broker],
+}
+
+impl Cluster<'_> {
+    fn topic(&self, result: &v1::DescribeTopicResult) -> MetadataResponseTopic {
+        let name = Some(result.name.as_str().into());
+        let Some(topic) = &result.topic else {
+            let error_code = match codes::outcome(result.error.as_ref()) {
+                _ if TopicName::new(&result.name).is_err() => codes::INVALID_TOPIC_EXCEPTION,
+                outcome => codes::of(&outcome, codes::of_topic).0,
+            };
+            return message!(MetadataResponseTopic { name, error_code });
+        };
+        let partitions = topic.partitions.iter().map(|partition| self.partition(partition)).collect();
+        message!(MetadataResponseTopic {
+            name,
+            topic_id: topic_id(topic),
+            is_internal: topic.internal,
+            partitions
+        })
+    }
+
+    fn partition(&self, partition: &v1::Partition) -> MetadataResponsePartition {
+        let is_live = |id: i32| self.live.iter().any(|broker| broker.node_id == id);
+        let runs = |id: i32| self.brokers.iter().any(|broker| broker.id == id && !broker.fenced);
+        let (error_code, leader_id) = match partition.leader_id {
+            leader if is_live(leader) => (codes::NONE, leader),
+            leader if runs(leader) && self.version >= 6 => (codes::LISTENER_NOT_FOUND, -1),
+            _ => (codes::LEADER_NOT_AVAILABLE, -1),
+        };
+        message!(MetadataResponsePartition {
+            error_code,
+            partition_index: partition.partition,
+            leader_id,
+            leader_epoch: partition.leader_epoch,
+            replica_nodes: partition.replicas.clone(),
+            isr_nodes: partition.isr.clone(),
+            offline_replicas: partition.replicas.iter().copied().filter(|id| !runs(*id)).collect(),
+        })
+    }
+}
+
+pub(crate) async fn describe(call: &Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    const BROKERS: i8 = 1;
+    if request.endpoint_type != BROKERS {
+        let error_message = text("Thalweg's controllers do not speak Kafka's protocol");
+        return message!(DescribeClusterResponse {
+            error_code: codes::UNSUPPORTED_ENDPOINT_TYPE,
+            error_message
+        });
+    }
+    let found = look_up(call, Some(&[])).await;
+    let (error_code, error_message) = codes::of(&found, codes::of_topic);
+    let found = found.unwrap_or_default();
+    let listed =
+        with_address(&found.brokers).filter(|(broker, _)| !broker.fenced || request.include_fenced_brokers);
+    let brokers = listed.map(|(broker, at)| {
+        message!(DescribeClusterBroker {
+            broker_id: broker.id,
+            host: at.host.into(),
+            port: at.port.into(),
+            rack: text(&broker.rack),
+            is_fenced: broker.fenced,
+        })
+    });
+    message!(DescribeClusterResponse {
+        error_code,
+        error_message,
+        cluster_id: (&*call.settings.cluster_id.0).into(),
+        controller_id: controller(&live(&found.brokers)),
+        brokers: brokers.collect(),
+    })
+}
+
+pub(crate) async fn find_coordinator(
+    call: &Call,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    const GROUP: i8 = 0;
+    const TRANSACTION: i8 = 1;
+    let live = live(&look_up(call, Some(&[])).await.unwrap_or_default().brokers);
+    let find = |key: StrBytes| {
+        let (error_code, why) = match (request.key_type, broker_of(&live, &key)) {
+            (GROUP, Some(broker)) => {
+                let MetadataResponseBroker { node_id, host, port, .. } = broker.clone();
+                return message!(Coordinator { key, node_id, host, port, error_message: None });
+            }
+            (GROUP, None) => (codes::COORDINATOR_NOT_AVAILABLE, "no broker is active"),
+            (TRANSACTION, _) => (codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::NO_TRANSACTIONS),
+            _ => (codes::INVALID_REQUEST, "only groups have a coordinator"),
+        };
+        message!(Coordinator { key, node_id: -1, port: -1, error_code, error_message: text(why) })
+    };
+    if call.header.version >= 4 {
+        return message!(FindCoordinatorResponse {
+            coordinators: request.coordinator_keys.into_iter().map(find).collect()
+        });
+    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = find(request.key);
+    message!(FindCoordinatorResponse { node_id, host, port, error_code, error_message })
+}
+
+pub(crate) async fn describe_log_dirs(
+    call: &Call,
+    request: DescribeLogDirsRequest,
+) -> DescribeLogDirsResponse {
+    let Ok(directories) = call.operations.log_directories().await else {
+        return message!(DescribeLogDirsResponse { error_code: codes::CLUSTER_AUTHORIZATION_FAILED });
+    };
+    let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index))).collect()
+    });
+    let bytes = |bytes: Option<u64>| bytes.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1);
+    let describe = |directory: &LogDirectory| {
+        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for (at, size) in &directory.logs {
+            let (topic, partition_index) = (at.topic.as_str(), at.partition.get());
+            if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic, partition_index))) {
+                let partition = message!(DescribeLogDirsPartition {
+                    partition_index,
+                    partition_size: bytes(Some(*size))
+                });
+                topics.entry(topic).or_default().push(partition);
+            }
+        }
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| message!(DescribeLogDirsTopic { name: name.into(), partitions }));
+        message!(DescribeLogDirsResult {
+            error_code: if directory.is_failed { codes::KAFKA_STORAGE_ERROR } else { codes::NONE },
+            log_dir: directory.path.as_str().into(),
+            topics: topics.collect(),
+            total_bytes: bytes(directory.capacity_bytes),
+            usable_bytes: bytes(directory.available_bytes),
+        })
+    };
+    message!(DescribeLogDirsResponse { results: directories.iter().map(describe).collect() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_are_spread_evenly_and_stay_when_another_broker_goes() {
+        let live = Vec::from_iter((0..4).map(|node_id| message!(MetadataResponseBroker { node_id })));
+        let mut counts = [0; 4];
+        for group in (0..4_000).map(|n| format!("group-{n}")) {
+            let chosen = broker_of(&live, &group).unwrap().node_id;
+            counts[chosen as usize] += 1;
+            assert!(chosen == 3 || broker_of(&live[..3], &group).unwrap().node_id == chosen);
+        }
+        assert!(counts.iter().all(|count| (850..1_150).contains(count)), "{counts:?}");
+    }
+}

@@ -1,0 +1,174 @@
+//! Kafka's error codes. Clients expect only a few codes from each API, and give up or drop records on others.
+//! So each kind of API has its own conversion.
+
+use kafka_wire_core::StrBytes;
+use thalweg_core::{ErrorCode as E, Retriable};
+use thalweg_proto::{ApiError, v1};
+
+pub const UNKNOWN_SERVER_ERROR: i16 = -1;
+pub const NONE: i16 = 0;
+pub const OFFSET_OUT_OF_RANGE: i16 = 1;
+pub const CORRUPT_MESSAGE: i16 = 2;
+pub const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+pub const LEADER_NOT_AVAILABLE: i16 = 5;
+pub const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+pub const REQUEST_TIMED_OUT: i16 = 7;
+pub const MESSAGE_TOO_LARGE: i16 = 10;
+pub const OFFSET_METADATA_TOO_LARGE: i16 = 12;
+pub const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
+pub const COORDINATOR_NOT_AVAILABLE: i16 = 15;
+pub const INVALID_TOPIC_EXCEPTION: i16 = 17;
+pub const NOT_ENOUGH_REPLICAS: i16 = 19;
+pub const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
+pub const INVALID_REQUIRED_ACKS: i16 = 21;
+pub const ILLEGAL_GENERATION: i16 = 22;
+pub const INCONSISTENT_GROUP_PROTOCOL: i16 = 23;
+pub const INVALID_GROUP_ID: i16 = 24;
+pub const UNKNOWN_MEMBER_ID: i16 = 25;
+pub const INVALID_SESSION_TIMEOUT: i16 = 26;
+pub const REBALANCE_IN_PROGRESS: i16 = 27;
+pub const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+pub const GROUP_AUTHORIZATION_FAILED: i16 = 30;
+pub const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
+pub const INVALID_TIMESTAMP: i16 = 32;
+pub const UNSUPPORTED_VERSION: i16 = 35;
+pub const TOPIC_ALREADY_EXISTS: i16 = 36;
+pub const INVALID_PARTITIONS: i16 = 37;
+pub const INVALID_REPLICATION_FACTOR: i16 = 38;
+pub const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
+pub const INVALID_CONFIG: i16 = 40;
+pub const INVALID_REQUEST: i16 = 42;
+pub const POLICY_VIOLATION: i16 = 44;
+pub const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+pub const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
+pub const INVALID_PRODUCER_EPOCH: i16 = 47;
+pub const INVALID_TXN_STATE: i16 = 48;
+pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
+pub const KAFKA_STORAGE_ERROR: i16 = 56;
+pub const UNKNOWN_PRODUCER_ID: i16 = 59;
+pub const NON_EMPTY_GROUP: i16 = 68;
+pub const GROUP_ID_NOT_FOUND: i16 = 69;
+pub const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
+pub const LISTENER_NOT_FOUND: i16 = 72;
+pub const FENCED_LEADER_EPOCH: i16 = 74;
+pub const UNKNOWN_LEADER_EPOCH: i16 = 75;
+pub const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
+pub const OFFSET_NOT_AVAILABLE: i16 = 78;
+pub const MEMBER_ID_REQUIRED: i16 = 79;
+pub const GROUP_MAX_SIZE_REACHED: i16 = 81;
+pub const FENCED_INSTANCE_ID: i16 = 82;
+pub const INVALID_RECORD: i16 = 87;
+pub const UNSTABLE_OFFSET_COMMIT: i16 = 88;
+pub const UNKNOWN_TOPIC_ID: i16 = 100;
+pub const FENCED_MEMBER_EPOCH: i16 = 110;
+pub const UNRELEASED_INSTANCE_ID: i16 = 111;
+pub const UNSUPPORTED_ASSIGNOR: i16 = 112;
+pub const STALE_MEMBER_EPOCH: i16 = 113;
+pub const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
+pub const INVALID_REGULAR_EXPRESSION: i16 = 128;
+pub const REBOOTSTRAP_REQUIRED: i16 = 129;
+
+/// Why a producer with a transactional id is refused. Only the code 53 stops all clients at once.
+pub const NO_TRANSACTIONS: &str = "Thalweg serves transactions only over gRPC; remove transactional.id";
+
+/// The longest message of an error, in bytes.
+const MAX_MESSAGE_BYTES: usize = 2_000;
+
+/// The code for a write.
+pub fn of_produce(error: &ApiError) -> i16 {
+    match error.code {
+        E::UnknownTopic | E::UnknownPartition => UNKNOWN_TOPIC_OR_PARTITION,
+        E::RequestTimedOut => REQUEST_TIMED_OUT,
+        E::MessageTooLarge => MESSAGE_TOO_LARGE,
+        E::InvalidTopicName | E::PolicyViolation => INVALID_TOPIC_EXCEPTION,
+        E::NotEnoughReplicas => NOT_ENOUGH_REPLICAS,
+        E::NotEnoughReplicasAfterAppend => NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+        E::PermissionDenied => TOPIC_AUTHORIZATION_FAILED,
+        E::InvalidTimestamp => INVALID_TIMESTAMP,
+        E::OutOfOrderSequence => OUT_OF_ORDER_SEQUENCE_NUMBER,
+        E::DuplicateSequence => DUPLICATE_SEQUENCE_NUMBER,
+        E::InvalidProducerEpoch => INVALID_PRODUCER_EPOCH,
+        E::InvalidTransactionState => INVALID_TXN_STATE,
+        E::StorageError => KAFKA_STORAGE_ERROR,
+        E::UnknownProducerId => UNKNOWN_PRODUCER_ID,
+        E::UnsupportedCompression => UNSUPPORTED_COMPRESSION_TYPE,
+        E::CorruptBatch | E::InvalidRequest => INVALID_RECORD,
+        _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
+        _ => NOT_LEADER_OR_FOLLOWER,
+    }
+}
+
+/// The code for a read of records or of their offsets.
+pub fn of_read(error: &ApiError) -> i16 {
+    match error.code {
+        E::OffsetOutOfRange => OFFSET_OUT_OF_RANGE,
+        E::UnknownTopic | E::UnknownPartition | E::InvalidTopicName => UNKNOWN_TOPIC_OR_PARTITION,
+        E::PermissionDenied => TOPIC_AUTHORIZATION_FAILED,
+        E::StorageError => KAFKA_STORAGE_ERROR,
+        E::FencedLeaderEpoch => FENCED_LEADER_EPOCH,
+        E::UnknownLeaderEpoch => UNKNOWN_LEADER_EPOCH,
+        E::OffsetNotAvailable => OFFSET_NOT_AVAILABLE,
+        _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
+        _ => NOT_LEADER_OR_FOLLOWER,
+    }
+}
+
+/// The code for a change or a description of topics.
+pub fn of_topic(error: &ApiError) -> i16 {
+    match error.code {
+        E::UnknownTopic | E::UnknownPartition => UNKNOWN_TOPIC_OR_PARTITION,
+        E::InvalidTopicName => INVALID_TOPIC_EXCEPTION,
+        E::PermissionDenied => TOPIC_AUTHORIZATION_FAILED,
+        E::TopicAlreadyExists => TOPIC_ALREADY_EXISTS,
+        _ if error.field.as_ref().is_some_and(|field| field.contains("assignments")) => {
+            INVALID_REPLICA_ASSIGNMENT
+        }
+        E::InvalidPartitions => INVALID_PARTITIONS,
+        E::InvalidReplicationFactor => INVALID_REPLICATION_FACTOR,
+        E::InvalidConfig => INVALID_CONFIG,
+        E::InvalidRequest => INVALID_REQUEST,
+        E::PolicyViolation => POLICY_VIOLATION,
+        _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
+        _ => REQUEST_TIMED_OUT,
+    }
+}
+
+/// The code for a call about a group.
+pub fn of_group(error: &ApiError) -> i16 {
+    match (error.code, error.field.as_deref().unwrap_or_default()) {
+        (E::UnknownTopic | E::UnknownPartition, _) => UNKNOWN_TOPIC_OR_PARTITION,
+        (E::UnknownMember, _) => UNKNOWN_MEMBER_ID,
+        (E::FencedMemberEpoch, "generation") => ILLEGAL_GENERATION,
+        (E::StaleMemberEpoch, "generation") => REBALANCE_IN_PROGRESS,
+        (E::FencedMemberEpoch | E::StaleMemberEpoch, _) => STALE_MEMBER_EPOCH,
+        (E::FencedInstance, _) => FENCED_INSTANCE_ID,
+        (E::UnknownGroup, _) => GROUP_ID_NOT_FOUND,
+        (E::GroupNotEmpty, _) => NON_EMPTY_GROUP,
+        (E::PermissionDenied, _) => GROUP_AUTHORIZATION_FAILED,
+        (E::InvalidRequest, "group_id" | "group_ids") => INVALID_GROUP_ID,
+        (E::InvalidRequest, "member_id") => UNKNOWN_MEMBER_ID,
+        (E::InvalidRequest, "metadata") => OFFSET_METADATA_TOO_LARGE,
+        (E::InvalidRequest, _) => INVALID_REQUEST,
+        // The client then looks for another broker.
+        (E::ShuttingDown, _) => COORDINATOR_NOT_AVAILABLE,
+        _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
+        _ => COORDINATOR_LOAD_IN_PROGRESS,
+    }
+}
+
+/// The text of an error, for the APIs that have a field for it.
+pub fn message(error: &ApiError) -> Option<StrBytes> {
+    let text = &error.message;
+    let end = (0..=text.len().min(MAX_MESSAGE_BYTES)).rfind(|end| text.is_char_boundary(*end))?;
+    Some(text[..end].into())
+}
+
+/// The code and the text of an outcome. `code` converts an error.
+pub fn of<T>(outcome: &Result<T, ApiError>, code: fn(&ApiError) -> i16) -> (i16, Option<StrBytes>) {
+    outcome.as_ref().map_or_else(|error| (code(error), message(error)), |_| (NONE, None))
+}
+
+/// The outcome of one entry of an answer.
+pub fn outcome(error: Option<&v1::Error>) -> Result<(), ApiError> {
+    error.map_or(Ok(()), |error| Err(ApiError::from_proto(error)))
+}

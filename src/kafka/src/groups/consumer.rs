@@ -1,0 +1,143 @@
+//! ConsumerGroupHeartbeat (KIP-848). It is the protocol of Thalweg's own groups, so such a member can be in one
+//! group with members that use gRPC.
+
+use super::{client_id, new_member_id, or_empty};
+use crate::codes;
+use crate::session::Call;
+use kafka_wire::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use kafka_wire_core::Uuid;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use thalweg_core::ErrorCode as E;
+use thalweg_core::group::MemberEpoch;
+use thalweg_core::group::timeouts::REBALANCE_TIMEOUTS;
+use thalweg_proto::{ApiError, v1};
+
+/// A pattern that matches no topic. It stands for an empty subscription, which the coordinator refuses. A client
+/// sends one if it matches a pattern itself and finds nothing.
+pub(super) const NO_TOPIC: &str = "^$";
+
+/// The member that has last sent a heartbeat on a connection. A client sends only the fields that have changed,
+/// and all of them on a new connection. The coordinator takes a subscription only as a whole.
+#[derive(Debug, Default)]
+pub(crate) struct LastMember(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    member_id: String,
+    subscription: v1::GroupSubscription,
+    rebalance_timeout_ms: Option<u32>,
+}
+
+impl LastMember {
+    /// Notes what a request changes. Returns the whole subscription if it changes, and the rebalance timeout.
+    fn update(
+        &self,
+        member_id: &str,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> (Option<v1::GroupSubscription>, Option<u32>) {
+        // Each field is valid by itself, so a poisoned lock still guards valid data.
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.member_id != member_id || request.member_epoch == MemberEpoch::JOIN.0 {
+            *known = Known { member_id: member_id.to_owned(), ..Known::default() };
+        }
+        if let Ok(ms) = request.rebalance_timeout_ms.try_into() {
+            let timeout =
+                Duration::from_millis(ms).clamp(*REBALANCE_TIMEOUTS.start(), *REBALANCE_TIMEOUTS.end());
+            known.rebalance_timeout_ms = timeout.as_millis().try_into().ok();
+        }
+        let v1::GroupSubscription { topics, pattern, assignor, rack } = &mut known.subscription;
+        if let Some(names) = &request.subscribed_topic_names {
+            *topics = names.iter().map(ToString::to_string).collect();
+        }
+        for (known, sent) in [
+            (pattern, &request.subscribed_topic_regex),
+            (assignor, &request.server_assignor),
+            (rack, &request.rack_id),
+        ] {
+            if let Some(sent) = sent {
+                *known = sent.to_string();
+            }
+        }
+        let is_sent = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+        let stays = request.member_epoch >= MemberEpoch::JOIN.0;
+        let mut changed = (is_sent && stays).then(|| known.subscription.clone());
+        if let Some(empty) = changed.as_mut().filter(|one| one.topics.is_empty() && one.pattern.is_empty()) {
+            NO_TOPIC.clone_into(&mut empty.pattern);
+        }
+        (changed, known.rebalance_timeout_ms)
+    }
+}
+
+pub(crate) async fn consumer_heartbeat(
+    call: &Call,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    let joins = request.member_epoch == MemberEpoch::JOIN.0;
+    // In version 0 the server chooses the id.
+    let member_id = if joins && request.member_id.is_empty() {
+        new_member_id(call, None)
+    } else {
+        request.member_id.to_string()
+    };
+    let (subscription, rebalance_timeout_ms) = call.member.update(&member_id, &request);
+    let has = request.topic_partitions.map(|topics| v1::AssignedPartitions {
+        topics: Vec::from_iter(topics.into_iter().map(|topic| v1::TopicPartitions {
+            topic_id: topic.topic_id.as_bytes().to_vec().into(),
+            partitions: topic.partitions,
+            ..Default::default()
+        })),
+    });
+    let answer = call.operations.heartbeat(v1::HeartbeatRequest {
+        group_id: request.group_id.into_string(),
+        member_id: member_id.clone(),
+        member_epoch: request.member_epoch,
+        instance_id: or_empty(request.instance_id.as_ref()),
+        subscription,
+        has,
+        client_id: client_id(call),
+        rebalance_timeout_ms,
+        ..Default::default()
+    });
+    let answer = match answer.await {
+        Ok(answer) => answer,
+        Err(error) => {
+            return message!(ConsumerGroupHeartbeatResponse {
+                error_code: code(&error, joins),
+                error_message: codes::message(&error)
+            });
+        }
+    };
+    let assignment = answer.assignment.map(|assigned| {
+        let topics = assigned.topics.into_iter().map(|topic| {
+            message!(TopicPartitions { topic_id: uuid(&topic.topic_id), partitions: topic.partitions })
+        });
+        message!(Assignment { topic_partitions: topics.collect() })
+    });
+    message!(ConsumerGroupHeartbeatResponse {
+        member_id: Some(member_id.into()),
+        member_epoch: answer.member_epoch,
+        heartbeat_interval_ms: answer.heartbeat_interval_ms.try_into().unwrap_or(i32::MAX),
+        assignment,
+    })
+}
+
+/// A topic's id from its bytes.
+pub(super) fn uuid(id: &[u8]) -> Uuid {
+    id.try_into().map_or(Uuid::ZERO, Uuid::from_bytes)
+}
+
+fn code(error: &ApiError, joins: bool) -> i16 {
+    match (error.code, error.field.as_deref().unwrap_or_default()) {
+        (E::FencedMemberEpoch | E::StaleMemberEpoch, _) => codes::FENCED_MEMBER_EPOCH,
+        (E::UnreleasedInstance, _) => codes::UNRELEASED_INSTANCE_ID,
+        (E::FencedInstance, _) if joins => codes::UNRELEASED_INSTANCE_ID,
+        // The group has members with the classic protocol.
+        (E::GroupNotEmpty, _) => codes::GROUP_ID_NOT_FOUND,
+        (E::InvalidRequest, "subscription.assignor") => codes::UNSUPPORTED_ASSIGNOR,
+        (E::InvalidRequest, "subscription.pattern") => codes::INVALID_REGULAR_EXPRESSION,
+        (E::InvalidRequest, _) => codes::INVALID_REQUEST,
+        _ => codes::of_group(error),
+    }
+}

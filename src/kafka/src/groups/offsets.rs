@@ -1,0 +1,207 @@
+//! The committed offsets of groups: OffsetCommit, OffsetFetch and OffsetDelete.
+
+use super::or_empty;
+use crate::codes;
+use crate::fetch::known_epoch;
+use crate::offsets::{ByPartition, is_possible};
+use crate::session::Call;
+use kafka_wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
+use kafka_wire::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_wire::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+};
+use kafka_wire::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
+};
+use std::collections::{BTreeMap, HashSet};
+use thalweg_core::ErrorCode;
+use thalweg_proto::v1;
+
+/// The most partitions that one operation may name.
+const MAX_PARTITIONS: usize = 10_000;
+
+/// Names partitions for an operation.
+fn named<'a>(topics: impl Iterator<Item = (&'a str, Vec<i32>)>) -> Vec<v1::TopicPartitions> {
+    let possible = topics.map(|(topic, mut partitions)| {
+        partitions.retain(|partition| is_possible(topic, *partition));
+        v1::TopicPartitions { topic: topic.to_owned(), partitions, ..Default::default() }
+    });
+    // A topic without partitions would stand for all of them.
+    possible.filter(|topic| !topic.partitions.is_empty()).collect()
+}
+
+pub(crate) async fn commit_offsets(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let offsets = request.topics.iter().flat_map(|topic| {
+        let possible = topic.partitions.iter().filter(|one| is_possible(&topic.name, one.partition_index));
+        possible.map(|one| v1::OffsetToCommit {
+            topic: topic.name.to_string(),
+            partition: one.partition_index,
+            offset: one.committed_offset,
+            leader_epoch: known_epoch(one.committed_leader_epoch),
+            metadata: or_empty(one.committed_metadata.as_ref()),
+            ..Default::default()
+        })
+    });
+    // A client that has left its group may still send its id.
+    let is_member = request.generation_id_or_member_epoch >= 0;
+    let answer = call.operations.commit_offsets(v1::CommitOffsetsRequest {
+        group_id: request.group_id.to_string(),
+        member_id: or_empty(is_member.then_some(&request.member_id)),
+        member_epoch: request.generation_id_or_member_epoch,
+        instance_id: or_empty(request.group_instance_id.as_ref().filter(|_| is_member)),
+        offsets: offsets.collect(),
+        ..Default::default()
+    });
+    let results = ByPartition::new(answer.await.map(|answer| answer.results), |result| {
+        (result.topic, result.partition, result.error, ())
+    });
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|one| {
+            let error_code = match results.get(&topic.name, one.partition_index) {
+                _ if !is_possible(&topic.name, one.partition_index) => codes::UNKNOWN_TOPIC_OR_PARTITION,
+                Ok(Some(())) => codes::NONE,
+                Ok(None) => codes::TOPIC_AUTHORIZATION_FAILED,
+                Err(error) if error.code == ErrorCode::GroupNotEmpty => codes::UNKNOWN_MEMBER_ID,
+                Err(error) => codes::of_group(error),
+            };
+            message!(OffsetCommitResponsePartition { partition_index: one.partition_index, error_code })
+        });
+        message!(OffsetCommitResponseTopic { partitions: partitions.collect(), name: topic.name })
+    });
+    message!(OffsetCommitResponse { topics: topics.collect() })
+}
+
+pub(crate) async fn fetch_offsets(call: &Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
+    let version = call.header.version;
+    if version >= 8 {
+        let (mut groups, mut seen) = (Vec::new(), HashSet::new());
+        for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.to_string())) {
+            groups.push(of_group(call, group, request.require_stable).await);
+        }
+        return message!(OffsetFetchResponse { groups });
+    }
+    // Earlier versions have the same fields for one group, in other types.
+    let topics = request.topics.map(|topics| {
+        let topics = topics.into_iter();
+        topics
+            .map(|topic| {
+                message!(OffsetFetchRequestTopics {
+                    name: topic.name,
+                    partition_indexes: topic.partition_indexes
+                })
+            })
+            .collect()
+    });
+    let group = of_group(
+        call,
+        message!(OffsetFetchRequestGroup { group_id: request.group_id, topics }),
+        request.require_stable,
+    )
+    .await;
+    let topics = group.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|one| {
+            message!(OffsetFetchResponsePartition {
+                partition_index: one.partition_index,
+                committed_offset: one.committed_offset,
+                committed_leader_epoch: one.committed_leader_epoch,
+                metadata: one.metadata,
+                error_code: one.error_code,
+            })
+        });
+        message!(OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() })
+    });
+    message!(OffsetFetchResponse { topics: topics.collect(), error_code: group.error_code })
+}
+
+/// The offsets of one group. Each partition that the request names is in the answer, with -1 if it has none.
+async fn of_group(
+    call: &Call,
+    group: OffsetFetchRequestGroup,
+    require_stable: bool,
+) -> OffsetFetchResponseGroup {
+    let wanted = group
+        .topics
+        .as_ref()
+        .map(|topics| named(topics.iter().map(|topic| (&*topic.name, topic.partition_indexes.clone()))));
+    let count = wanted.iter().flatten().map(|topic| topic.partitions.len()).sum::<usize>();
+    let answer = call.operations.fetch_offsets(v1::FetchOffsetsRequest {
+        group_id: group.group_id.to_string(),
+        member_id: or_empty(group.member_id.as_ref().filter(|_| group.member_epoch >= 0)),
+        member_epoch: group.member_epoch,
+        // Without topics, the answer has all offsets.
+        topics: wanted.filter(|_| count <= MAX_PARTITIONS).unwrap_or_default(),
+        require_stable: Some(require_stable),
+    });
+    let (offsets, error_code, of_partitions) = match answer.await {
+        Ok(answer) => (answer.offsets, codes::NONE, codes::NONE),
+        Err(error) if error.code == ErrorCode::UnstableOffsets && count > 0 => {
+            (Vec::new(), codes::NONE, codes::UNSTABLE_OFFSET_COMMIT)
+        }
+        Err(error) => (Vec::new(), codes::of_group(&error), codes::of_group(&error)),
+    };
+    let mut found: BTreeMap<&str, BTreeMap<i32, Option<&v1::CommittedOffset>>> = BTreeMap::new();
+    for topic in group.topics.iter().flatten() {
+        found
+            .entry(&topic.name)
+            .or_default()
+            .extend(topic.partition_indexes.iter().map(|index| (*index, None)));
+    }
+    for offset in &offsets {
+        let is_named = found.get(&*offset.topic).is_some_and(|topic| topic.contains_key(&offset.partition));
+        if is_named || group.topics.is_none() {
+            found.entry(&offset.topic).or_default().insert(offset.partition, Some(offset));
+        }
+    }
+    let partition = |(partition_index, offset): (i32, Option<&v1::CommittedOffset>)| {
+        message!(OffsetFetchResponsePartitions {
+            partition_index,
+            committed_offset: offset.map_or(-1, |offset| offset.offset),
+            committed_leader_epoch: offset.and_then(|offset| offset.leader_epoch).unwrap_or(-1),
+            metadata: Some(offset.map_or("", |offset| &offset.metadata).into()),
+            error_code: of_partitions,
+        })
+    };
+    let topics = found.into_iter().map(|(name, offsets)| {
+        message!(OffsetFetchResponseTopics {
+            name: name.into(),
+            partitions: offsets.into_iter().map(partition).collect()
+        })
+    });
+    message!(OffsetFetchResponseGroup {
+        topics: topics.collect(),
+        group_id: group.group_id.clone(),
+        error_code
+    })
+}
+
+pub(crate) async fn delete_offsets(call: &Call, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let wanted = request
+        .topics
+        .iter()
+        .map(|topic| (&*topic.name, topic.partitions.iter().map(|one| one.partition_index).collect()));
+    let topics = named(wanted);
+    if !topics.is_empty()
+        && let Err(error) = call
+            .operations
+            .delete_offsets(v1::DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics })
+            .await
+    {
+        return message!(OffsetDeleteResponse { error_code: codes::of_group(&error) });
+    }
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|one| {
+            let partition_index = one.partition_index;
+            let error_code = if is_possible(&topic.name, partition_index) {
+                codes::NONE
+            } else {
+                codes::UNKNOWN_TOPIC_OR_PARTITION
+            };
+            message!(OffsetDeleteResponsePartition { partition_index, error_code })
+        });
+        message!(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: topic.name })
+    });
+    message!(OffsetDeleteResponse { topics: topics.collect() })
+}

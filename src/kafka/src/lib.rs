@@ -1,0 +1,36 @@
+//! Kafka's protocol as a front end of the broker (ADR 41).
+//!
+//! ```text
+//!   first bytes ─► frame_len ─► whole frame ─► Session::begin ─► Operations ─► Response
+//! ```
+//! This crate has no sockets, clocks or tasks, and no type of the library `kafka-wire` leaves it.
+#![forbid(unsafe_code)]
+
+/// Builds a message from some of its fields. The others keep Kafka's defaults. The library's types do not
+/// allow a struct expression.
+macro_rules! message {
+    ($Type:ty { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut message = <$Type>::default();
+        $(message.$field = message!(@value $field $(, $value)?);)*
+        message
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident, $value:expr) => { $value };
+}
+
+mod apis;
+mod cluster;
+mod codes;
+mod fetch;
+mod frame;
+mod groups;
+mod offsets;
+mod operations;
+mod produce;
+mod session;
+mod topics;
+
+pub use apis::{APIS, Answering, Api, check_request};
+pub use frame::{ProtocolError, Response, frame_len, is_harmful_if_late, is_produce};
+pub use operations::{Appended, LogDirectory, Operations, Outcome};
+pub use session::{Session, Settings};

@@ -1,0 +1,89 @@
+//! Reads batches as they are stored, for readers that leave out markers and aborted records themselves.
+
+use super::{ReadLimits, check_damage, count_records};
+use crate::errors;
+use crate::replicas::Partition;
+use thalweg_core::Offset;
+use thalweg_core::batch::BatchIter;
+use thalweg_core::stored_read::StoredPartition;
+use thalweg_log::{LogRead, ReadBound};
+use thalweg_proto::ApiError;
+
+/// How far a read has come.
+#[derive(Debug, Clone, Copy)]
+pub struct StoredRead {
+    /// The bytes of the batches.
+    pub bytes: usize,
+    /// Where to continue.
+    pub next_offset: Offset,
+    /// Whether the reader may read more from there.
+    pub has_more: bool,
+    /// Whether no further batch may be added to this answer.
+    pub must_end: bool,
+}
+
+/// Reads batches from `from` on, and adds them to `found`. Blocks for file I/O.
+///
+/// Errors: as [`read_batches`](super::read_batches).
+pub fn read_stored(
+    partition: &Partition,
+    from: Offset,
+    committed_only: bool,
+    limits: ReadLimits,
+    found: &mut StoredPartition,
+) -> Result<StoredRead, ApiError> {
+    let log = partition.log();
+    let bound = if committed_only { ReadBound::StoredStable } else { ReadBound::Stored };
+    let read = log.read(from, limits.max_bytes, bound, limits.whole_first);
+    let mut read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
+    check_damage(partition, from, &read.data, limits.checked)?;
+    let is_cut = cut_at_lost_marker(&mut read);
+    // A later read of this answer would not notice that the marker of such a transaction is missing.
+    let ends_in_aborted = read.aborted.iter().any(|aborted| aborted.last_offset >= read.next_offset);
+    let bytes = read.data.len();
+    if committed_only {
+        let listed = found.aborted.get_or_insert_default();
+        listed.extend(read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)));
+        // Some clients need this order.
+        listed.sort_unstable_by_key(|(producer, first_offset)| (*first_offset, *producer));
+        listed.dedup();
+    }
+    found.high_watermark = read.high_watermark;
+    found.last_stable_offset = read.last_stable_offset;
+    found.log_start_offset = read.log_start_offset;
+    if bytes > 0 {
+        partition.traffic().read(count_records(&read.data), bytes);
+        found.batches.push(read.data);
+    }
+    let end = if committed_only { read.last_stable_offset } else { read.high_watermark };
+    Ok(StoredRead {
+        bytes,
+        next_offset: read.next_offset,
+        has_more: read.next_offset < end,
+        must_end: is_cut || ends_in_aborted,
+    })
+}
+
+/// A reader drops the batches of a listed producer until it sees its marker. So if the marker of an aborted
+/// transaction is missing, the answer must end there. Returns whether it must.
+fn cut_at_lost_marker(read: &mut LogRead) -> bool {
+    if read.aborted.is_empty() {
+        return false;
+    }
+    let headers = Vec::from_iter(BatchIter::new(&read.data).flatten().map(|batch| batch.header));
+    // No batch of the answer can be dropped for a transaction that ends before them.
+    let first = headers.first().map_or(read.next_offset, |first| first.base_offset);
+    read.aborted.retain(|aborted| aborted.last_offset >= first);
+    let is_marker = |offset: Offset| {
+        let at = headers.binary_search_by_key(&offset, |header| header.base_offset);
+        at.is_ok_and(|at| headers[at].attributes.is_control() && headers[at].record_count > 0)
+    };
+    let ends = read.aborted.iter().map(|aborted| aborted.last_offset);
+    let Some(lost) = ends.filter(|end| *end < read.next_offset && !is_marker(*end)).min() else {
+        return false;
+    };
+    let kept = &headers[..headers.partition_point(|header| header.base_offset <= lost)];
+    read.data.truncate(kept.iter().map(|header| header.size()).sum());
+    read.next_offset = kept.last().map_or(first, |last| last.next_offset());
+    true
+}

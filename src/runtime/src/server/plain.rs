@@ -1,0 +1,65 @@
+//! A server for another protocol than gRPC. It has the same limits on connections, and the same TLS.
+
+use super::accept::{Gate, accept};
+use super::addresses::{Addresses, OpenHandshake};
+use super::config::ServerConfig;
+use super::refusals::Refusals;
+use crate::Shutdown;
+use crate::net::{BoxedIo, Connection, Incoming};
+use crate::tls::Opened;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::time::timeout;
+use tokio_util::task::TaskTracker;
+
+/// A connection that the limits allow, after TLS has begun.
+pub struct Accepted {
+    /// The bytes in both directions.
+    pub io: BoxedIo,
+    /// The peer's address, if it is known.
+    pub remote: Option<SocketAddr>,
+    /// The connection counts as half open until this is ended.
+    pub handshake: OpenHandshake,
+}
+
+impl std::fmt::Debug for Accepted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Accepted").field("remote", &self.remote).finish_non_exhaustive()
+    }
+}
+
+/// Runs `serve` in a task for each connection until `shutdown`, and then waits for these tasks. They must end
+/// soon after `shutdown`.
+pub async fn serve_connections<F: Future<Output = ()> + Send>(
+    incoming: Incoming,
+    config: &ServerConfig,
+    shutdown: &Shutdown,
+    serve: impl Fn(Accepted) -> F + Clone + Send + 'static,
+) {
+    let (addresses, refusals, connections) =
+        (Addresses::new(config), Refusals::default(), TaskTracker::new());
+    let gate = Gate { max_connections: config.max_connections, addresses: &addresses, refusals: &refusals };
+    let handshake_timeout = config.handshake_timeout;
+    accept(incoming, gate, &connections, shutdown, move |tls, Connection { io, remote, .. }, admitted, _| {
+        let (serve, admitted) = (serve.clone(), Arc::new(admitted));
+        async move {
+            let opened = match tls {
+                Some(tls) => {
+                    timeout(handshake_timeout, tls.accept(io)).await.unwrap_or_else(|late| Err(late.into()))
+                }
+                None => Ok(Opened::new(io)),
+            };
+            match opened {
+                Ok(Opened { io, refusal: None, .. }) => {
+                    let serving = serve(Accepted { io, remote, handshake: OpenHandshake::of(&admitted) });
+                    serving.await;
+                }
+                Ok(Opened { refusal: Some(why), .. }) => tracing::debug!(?remote, %why, "connection refused"),
+                Err(error) => tracing::debug!(?remote, %error, "connection refused"),
+            }
+        }
+    })
+    .await;
+    connections.close();
+    connections.wait().await;
+}

@@ -1,0 +1,32 @@
+//! Tests of Kafka's protocol with single requests. `scripts/check-kafka-clients` and `scripts/kafka-suites` run
+//! real clients.
+
+mod bad_input;
+mod groups;
+mod records;
+mod versions;
+
+use crate::harness::{Api, Dev};
+use thalweg_proto::v1;
+use thalweg_tests::kafka::KafkaConnection;
+use tokio::net::TcpStream;
+
+type Kafka = KafkaConnection<TcpStream>;
+
+/// Starts a cluster with the topic `t`, which has one partition.
+async fn start() -> (Dev, Api) {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic("t", 1, &[]).await;
+    (dev, api)
+}
+
+/// The address of the port for Kafka's protocol.
+async fn address(api: &Api) -> String {
+    let metadata = api.cluster.clone().metadata(v1::MetadataRequest::default()).await.unwrap().into_inner();
+    metadata.brokers[0].kafka_endpoints[0].clone()
+}
+
+async fn connect(api: &Api) -> Kafka {
+    KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap())
+}

@@ -1,0 +1,93 @@
+//! What is no request, or too large a one.
+
+use super::{address, connect, start};
+use crate::harness::{Cli, within};
+use kafka_wire::ApiVersionsRequest;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// Sends bytes, and returns what comes back until the broker closes the connection.
+async fn exchange(address: &str, bytes: &[u8]) -> Vec<u8> {
+    let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), Vec::new());
+    stream.write_all(bytes).await.unwrap();
+    let _ = within("the broker closes the connection", stream.read_to_end(&mut answer)).await;
+    answer
+}
+
+/// The beginning of a request.
+fn head(len: i32, key: i16, version: i16) -> Vec<u8> {
+    [&len.to_be_bytes()[..], &key.to_be_bytes(), &version.to_be_bytes(), &[0, 0, 0, 1, 0, 0]].concat()
+}
+
+#[tokio::test]
+async fn a_connection_with_an_impossible_request_is_closed_and_others_go_on() {
+    let (dev, api) = start().await;
+    let address = address(&api).await;
+    let billions = [head(14, 3, 1), i32::MAX.to_be_bytes().to_vec()].concat();
+    let cases = [
+        b"GET / HTTP/1.1\r\n\r\n".to_vec(),
+        head(-1, 3, 1),
+        head(3, 3, 1),
+        head(i32::MAX, 0, 9),
+        head(2 << 20, 3, 1),
+        head(10, 999, 0),
+        head(10, 0, 2),
+        billions,
+    ];
+    for bytes in cases {
+        assert_eq!(exchange(&address, &bytes).await, [0; 0], "{bytes:?}");
+    }
+    exchange(&dev.addr().to_string(), &head(10, 18, 0)).await;
+    connect(&api).await.call(3, &ApiVersionsRequest::default()).await.unwrap();
+    let log = String::from_utf8(dev.log()).unwrap();
+    assert!(log.contains("the peer speaks HTTP") && log.contains("use the port of --kafka-listen"), "{log}");
+}
+
+#[tokio::test]
+async fn a_newer_client_learns_the_versions_of_api_versions() {
+    let (_dev, api) = start().await;
+    let mut kafka = connect(&api).await;
+    kafka.stream.write_all(&head(10, 18, 99)).await.unwrap();
+    let answer = kafka.receive::<ApiVersionsRequest>(0).await.unwrap();
+    assert_eq!(
+        (answer.error_code, Vec::from_iter(answer.api_keys.iter().map(|api| api.api_key))),
+        (35, vec![18])
+    );
+}
+
+#[tokio::test]
+async fn requests_that_only_claim_to_be_large_take_no_memory() {
+    let (dev, api) = start().await;
+    let (address, before, mut half_open) = (address(&api).await, dev.resident_bytes(), Vec::new());
+    for _ in 0..500 {
+        let mut stream = TcpStream::connect(&address).await.unwrap();
+        stream.write_all(&head(100 << 20, 0, 9)).await.unwrap();
+        half_open.push(stream);
+    }
+    connect(&api).await.call(3, &ApiVersionsRequest::default()).await.unwrap();
+    assert!(
+        dev.resident_bytes() < before + (200 << 20),
+        "{before} bytes before, {} now",
+        dev.resident_bytes()
+    );
+}
+
+#[test]
+fn the_port_is_refused_with_access_control() {
+    let flags = [
+        "--node-id",
+        "1",
+        "--controllers",
+        "127.0.0.1:1",
+        "--access-control",
+        "permissive",
+        "--kafka-listen",
+        "127.0.0.1:0",
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    Cli::new(&["broker", "--data-dir"])
+        .args([folder.path()])
+        .args(flags)
+        .run()
+        .usage_error(&["--kafka-listen", "--access-control off"]);
+}

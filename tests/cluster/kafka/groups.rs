@@ -1,0 +1,123 @@
+//! Classic groups beside Thalweg's own.
+
+use super::{Kafka, connect, start};
+use crate::harness::{Api, batch};
+use bytes::Bytes;
+use kafka_wire::leave_group_request::MemberIdentity;
+use kafka_wire::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetFetchRequest};
+use thalweg_tests::kafka::{commit_request, heartbeat_request, join_request, sync_request};
+use thalweg_tests::kafka_message as message;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// Partition 0 of the topic `t`, as a consumer's assignment.
+const ASSIGNMENT: Bytes =
+    Bytes::from_static(&[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 0, 255, 255, 255, 255]);
+
+/// Makes a member the only one of the group `g`. Returns its id.
+async fn join(kafka: &mut Kafka) -> String {
+    let offered = kafka.call(9, &join_request("g", "")).await.unwrap();
+    assert_eq!(offered.error_code, 79);
+    let id = offered.member_id.to_string();
+    let joined = kafka.call(9, &join_request("g", &id)).await.unwrap();
+    assert_eq!((joined.error_code, joined.generation_id, &*joined.leader), (0, 1, &*id));
+    let synced = kafka.call(5, &sync_request(("g", &id, 1), vec![(&id, ASSIGNMENT)])).await.unwrap();
+    assert_eq!((synced.error_code, synced.assignment), (0, ASSIGNMENT));
+    id
+}
+
+async fn commit(kafka: &mut Kafka, member: &str, generation: i32, offset: i64) -> i16 {
+    kafka.call(9, &commit_request(("g", member, generation), "t", 0, offset)).await.unwrap().topics[0]
+        .partitions[0]
+        .error_code
+}
+
+fn join_with_the_new_protocol() -> ConsumerGroupHeartbeatRequest {
+    message!(ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        subscribed_topic_names: Some(vec!["t".into()])
+    })
+}
+
+#[tokio::test]
+async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes() {
+    let (dev, api) = start().await;
+    api.produce_batch("t", 0, batch(&[b"a", b"b", b"c"])).await.unwrap();
+    let mut kafka = connect(&api).await;
+    let id = join(&mut kafka).await;
+    assert_eq!(commit(&mut kafka, &id, 1, 1).await, 0);
+    for (member, generation, code) in [(&*id, 2, 22), ("other", 1, 25), ("", -1, 25)] {
+        assert_eq!(commit(&mut kafka, member, generation, 2).await, code);
+    }
+    let as_member = message!(OffsetFetchRequestGroup {
+        group_id: "g".into(),
+        member_id: Some((*id).into()),
+        member_epoch: 1,
+        topics: None
+    });
+    let fetched = kafka.call(9, &message!(OffsetFetchRequest { groups: vec![as_member] })).await.unwrap();
+    assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 1);
+
+    let described = dev.cli(&["group", "describe", "g", "-o", "json"]).run().ok().text();
+    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(
+        (&described["protocol_type"], &described["state"], &described["lag"]),
+        (&"consumer".into(), &"stable".into(), &2.into())
+    );
+    assert!(described["partitions"][0].to_string().contains(&id), "{described}");
+    assert_eq!(kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code, 69);
+    dev.cli(&["group", "delete", "g"]).run().refused(&["classic protocol"]);
+
+    let members = vec![message!(MemberIdentity { member_id: id.into() })];
+    let left =
+        kafka.call(5, &message!(LeaveGroupRequest { group_id: "g".into(), members: members })).await.unwrap();
+    assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
+    assert_eq!(dev.cli(&["consume", "t", "--group", "g", "--until-end"]).run().ok().text(), "b\nc\n");
+    assert_eq!(kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code, 0);
+    assert_eq!(kafka.call(9, &join_request("g", "")).await.unwrap().error_code, 23);
+}
+
+#[tokio::test]
+async fn a_member_keeps_its_generation_when_all_servers_are_killed() {
+    let (mut dev, api) = start().await;
+    let id = join(&mut connect(&api).await).await;
+    dev.kill();
+    dev.restart();
+    let mut kafka = connect(&Api::connect(&dev).await).await;
+    assert_eq!(kafka.call(4, &heartbeat_request(("g", &id, 1))).await.unwrap().error_code, 0);
+    assert_eq!(kafka.call(5, &sync_request(("g", &id, 1), Vec::new())).await.unwrap().assignment, ASSIGNMENT);
+    assert_eq!(commit(&mut kafka, &id, 1, 0).await, 0);
+}
+
+#[tokio::test]
+async fn a_member_may_have_no_topics_and_any_poll_interval_and_commits_after_it_has_left() {
+    let (_dev, api) = start().await;
+    let mut kafka = connect(&api).await;
+    let mut request = join_with_the_new_protocol();
+    (request.subscribed_topic_names, request.rebalance_timeout_ms) = (Some(Vec::new()), i32::MAX);
+    let joined = kafka.call(1, &request).await.unwrap();
+    assert_eq!(joined.error_code, 0, "{joined:?}");
+    assert!(joined.assignment.is_none_or(|assigned| assigned.topic_partitions.is_empty()));
+    request.member_epoch = -1;
+    assert_eq!(kafka.call(1, &request).await.unwrap().error_code, 0);
+    assert_eq!(commit(&mut kafka, "m", -1, 0).await, 0);
+}
+
+#[tokio::test]
+async fn a_commit_that_has_not_begun_when_its_connection_is_closed_is_dropped() {
+    let (_dev, api) = start().await;
+    let mut kafka = connect(&api).await;
+    assert_eq!(commit(&mut kafka, "", -1, 2).await, 0);
+    let mut socket = tokio::net::TcpStream::connect(super::address(&api).await).await.unwrap();
+    let mut given_up = thalweg_tests::kafka::KafkaConnection::new(&mut socket);
+    let mut waits = thalweg_tests::kafka::fetch_request("t", 0, 0);
+    (waits.min_bytes, waits.max_wait_ms) = (1, 300_000);
+    given_up.send(12, &waits).await.unwrap();
+    given_up.send(9, &commit_request(("g", "", -1), "t", 0, 1)).await.unwrap();
+    socket.shutdown().await.unwrap();
+    api.produce_batch("t", 0, batch(&[b"a"])).await.unwrap();
+    socket.read_to_end(&mut Vec::new()).await.unwrap();
+    let all = message!(OffsetFetchRequest { group_id: "g".into(), topics: None });
+    assert_eq!(kafka.call(7, &all).await.unwrap().topics[0].partitions[0].committed_offset, 2);
+}

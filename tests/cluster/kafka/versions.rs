@@ -1,0 +1,96 @@
+//! Every version that is announced is answered.
+
+use super::{connect, start};
+use crate::harness::batch;
+use kafka_wire::describe_configs_request::DescribeConfigsResource;
+use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_wire::metadata_request::MetadataRequestTopic;
+use kafka_wire::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_wire::*;
+use std::collections::BTreeMap;
+use thalweg_tests::{kafka, kafka_message as message};
+
+#[tokio::test]
+async fn every_announced_version_of_every_api_is_answered() {
+    let (_dev, api) = start().await;
+    let mut connection = connect(&api).await;
+    let announced = connection.call(3, &ApiVersionsRequest::default()).await.unwrap().api_keys;
+    let mut left =
+        BTreeMap::from_iter(announced.iter().map(|api| (api.api_key, api.min_version..=api.max_version)));
+    assert_eq!(left.insert(0, 3..=12), Some(0..=12), "old versions of librdkafka do not compress otherwise");
+    macro_rules! each_version {
+        ($($Request:ident: |$version:pat_param| $request:expr;)+) => {$(
+            for version in left.remove(&$Request::API_KEY.value()).unwrap() {
+                let request: $Request = { let $version = version; $request };
+                connection.call(version, &request).await.unwrap_or_else(|error| panic!("{} {version}: {error}", $Request::NAME));
+            }
+        )+};
+    }
+    // Each request names something that exists and something that does not, if it can.
+    let names = || vec!["t".into(), "missing".into(), "not a name".into()];
+    let groups = || vec!["g".into(), "missing".into(), "".into()];
+    let who = ("g", "m", 1);
+    each_version! {
+        ProduceRequest: |_| kafka::produce_request("t", 0, -1, batch(&[b"v"]));
+        FetchRequest: |_| kafka::fetch_request("t", 0, 0);
+        ListOffsetsRequest: |_| message!(ListOffsetsRequest {
+            topics: names().into_iter().map(|name| message!(ListOffsetsTopic { name: name, partitions: vec![ListOffsetsPartition::default()] })).collect(),
+        });
+        MetadataRequest: |_| message!(MetadataRequest {
+            topics: Some(names().into_iter().map(|name| message!(MetadataRequestTopic { name: Some(name) })).collect()),
+        });
+        OffsetCommitRequest: |_| kafka::commit_request(("g", "", -1), "t", 0, 1);
+        OffsetFetchRequest: |version| match version {
+            1 => message!(OffsetFetchRequest { group_id: "g".into() }),
+            2..8 => message!(OffsetFetchRequest { group_id: "g".into(), topics: None }),
+            _ => message!(OffsetFetchRequest { groups: vec![message!(OffsetFetchRequestGroup { group_id: "g".into(), topics: None })] }),
+        };
+        FindCoordinatorRequest: |version| match version {
+            ..4 => message!(FindCoordinatorRequest { key: "g".into() }),
+            _ => message!(FindCoordinatorRequest { coordinator_keys: groups() }),
+        };
+        JoinGroupRequest: |version| kafka::join_request(&format!("joined-{version}"), "");
+        HeartbeatRequest: |_| kafka::heartbeat_request(who);
+        LeaveGroupRequest: |_| message!(LeaveGroupRequest { group_id: "g".into() });
+        SyncGroupRequest: |_| kafka::sync_request(who, Vec::new());
+        DescribeGroupsRequest: |_| message!(DescribeGroupsRequest { groups: [groups(), vec!["joined-3".into()]].concat() });
+        ListGroupsRequest: |_| ListGroupsRequest::default();
+        ApiVersionsRequest: |_| ApiVersionsRequest::default();
+        CreateTopicsRequest: |version| message!(CreateTopicsRequest {
+            topics: [format!("new-{version}"), "t".to_owned()]
+                .map(|name| message!(create_topics_request::CreatableTopic { name: name.into(), num_partitions: -1, replication_factor: -1 }))
+                .to_vec(),
+        });
+        DeleteTopicsRequest: |version| match version {
+            ..6 => message!(DeleteTopicsRequest { topic_names: vec![format!("new-{version}").into()] }),
+            _ => message!(DeleteTopicsRequest { topics: vec![Default::default()] }),
+        };
+        DeleteRecordsRequest: |_| message!(DeleteRecordsRequest {
+            topics: vec![message!(delete_records_request::DeleteRecordsTopic { name: "t".into(), partitions: vec![Default::default()] })],
+        });
+        InitProducerIdRequest: |_| message!(InitProducerIdRequest { transactional_id: None });
+        OffsetForLeaderEpochRequest: |_| message!(OffsetForLeaderEpochRequest {
+            topics: vec![message!(offset_for_leader_epoch_request::OffsetForLeaderTopic { topic: "t".into(), partitions: vec![Default::default()] })],
+        });
+        DescribeConfigsRequest: |_| message!(DescribeConfigsRequest {
+            resources: [(2, "t"), (2, "gone"), (4, "0"), (8, "0")]
+                .map(|(kind, name)| message!(DescribeConfigsResource { resource_type: kind, resource_name: name.into() }))
+                .to_vec(),
+            include_synonyms: true,
+        });
+        AlterConfigsRequest: |_| message!(AlterConfigsRequest { resources: vec![Default::default()] });
+        DescribeLogDirsRequest: |_| message!(DescribeLogDirsRequest { topics: None });
+        CreatePartitionsRequest: |_| message!(CreatePartitionsRequest { topics: vec![Default::default()] });
+        ConsumerGroupHeartbeatRequest: |version| message!(ConsumerGroupHeartbeatRequest {
+            group_id: "new-protocol".into(),
+            member_id: if version == 0 { "" } else { "m" }.into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+        });
+        ConsumerGroupDescribeRequest: |_| message!(ConsumerGroupDescribeRequest { group_ids: [groups(), vec!["new-protocol".into()]].concat() });
+        OffsetDeleteRequest: |_| message!(OffsetDeleteRequest { group_id: "g".into() });
+        DeleteGroupsRequest: |_| message!(DeleteGroupsRequest { groups_names: groups() });
+        IncrementalAlterConfigsRequest: |_| message!(IncrementalAlterConfigsRequest { resources: vec![Default::default()] });
+        DescribeClusterRequest: |_| DescribeClusterRequest::default();
+    }
+    assert!(left.is_empty(), "add these APIs to the test: {left:?}");
+}

@@ -1,0 +1,96 @@
+"""Kafka's clients for Python against a cluster: each codec, a group, and a seek by time.
+
+python_clients.py BOOTSTRAP
+"""
+
+import asyncio
+import sys
+import time
+
+import aiokafka
+import confluent_kafka
+import confluent_kafka.admin
+
+import kafka
+
+BOOTSTRAP = sys.argv[1]
+CODECS = ["gzip", "snappy", "lz4", "zstd", None]
+START_MS = int(time.time() * 1000) - 60_000
+# The records of each codec are one second younger than those of the one before.
+RECORDS = [
+    (codec, f"{codec}-{n}-".encode() * 20, START_MS + 1000 * index + n)
+    for index, codec in enumerate(CODECS)
+    for n in range(10)
+]
+VALUES = [value for _, value, _ in RECORDS]
+SEEK_MS, SEEK_OFFSET = START_MS + 1500, 20
+TIMEOUT = 60
+
+
+def of_codec(wanted):
+    return [(value, at) for codec, value, at in RECORDS if codec == wanted]
+
+
+def kafka_python(topic):
+    for codec in CODECS:
+        producer = kafka.KafkaProducer(bootstrap_servers=BOOTSTRAP, compression_type=codec)
+        sent = [producer.send(topic, value, timestamp_ms=at) for value, at in of_codec(codec)]
+        for one in sent:
+            one.get(TIMEOUT)
+        producer.close()
+    consumer = kafka.KafkaConsumer(
+        topic, bootstrap_servers=BOOTSTRAP, group_id=topic, auto_offset_reset="earliest", consumer_timeout_ms=60_000
+    )
+    assert [next(consumer).value for _ in VALUES] == VALUES
+    consumer.commit()
+    partition = kafka.TopicPartition(topic, 0)
+    assert consumer.committed(partition) == len(VALUES)
+    assert consumer.offsets_for_times({partition: SEEK_MS})[partition].offset == SEEK_OFFSET
+    consumer.close()
+
+
+async def aio(topic):
+    for codec in CODECS:
+        async with aiokafka.AIOKafkaProducer(bootstrap_servers=BOOTSTRAP, compression_type=codec) as producer:
+            sent = [await producer.send(topic, value, timestamp_ms=at) for value, at in of_codec(codec)]
+            await asyncio.gather(*sent)
+    consumer = aiokafka.AIOKafkaConsumer(
+        topic, bootstrap_servers=BOOTSTRAP, group_id=topic, auto_offset_reset="earliest"
+    )
+    async with consumer:
+        assert [(await asyncio.wait_for(consumer.getone(), TIMEOUT)).value for _ in VALUES] == VALUES
+        await consumer.commit()
+        partition = aiokafka.TopicPartition(topic, 0)
+        assert await consumer.committed(partition) == len(VALUES)
+        assert (await consumer.offsets_for_times({partition: SEEK_MS}))[partition].offset == SEEK_OFFSET
+
+
+def confluent(topic, protocol):
+    servers = {"bootstrap.servers": BOOTSTRAP}
+    for codec in CODECS:
+        settings = {"compression.type": codec or "none", "enable.idempotence": protocol == "consumer"}
+        producer, errors = confluent_kafka.Producer(servers | settings), []
+        for value, at in of_codec(codec):
+            producer.produce(topic, value, timestamp=at, on_delivery=lambda error, _, to=errors: to.append(error))
+        assert producer.flush(TIMEOUT) == 0
+        assert errors == [None] * 10, errors
+    settings = {"group.id": topic, "group.protocol": protocol, "auto.offset.reset": "earliest", "check.crcs": True}
+    consumer = confluent_kafka.Consumer(servers | settings)
+    consumer.subscribe([topic])
+    assert [message.value() for message in consumer.consume(len(VALUES), TIMEOUT)] == VALUES
+    consumer.commit(asynchronous=False)
+    assert consumer.committed([confluent_kafka.TopicPartition(topic, 0)], TIMEOUT)[0].offset == len(VALUES)
+    found = consumer.offsets_for_times([confluent_kafka.TopicPartition(topic, 0, SEEK_MS)], TIMEOUT)
+    assert found[0].offset == SEEK_OFFSET
+    admin = confluent_kafka.admin.AdminClient(servers)
+    assert [group.group_id for group in admin.list_consumer_groups().result().valid].count(topic) == 1
+    group = admin.describe_consumer_groups([topic])[topic].result()
+    assert group.type.name.lower() == protocol
+    assert [one.topic for member in group.members for one in member.assignment.topic_partitions] == [topic]
+    consumer.close()
+
+
+kafka_python("kafka-python")
+asyncio.run(aio("aiokafka"))
+confluent("confluent-classic", "classic")
+confluent("confluent-consumer", "consumer")

@@ -1,0 +1,157 @@
+//! A client for Kafka's protocol that sends single requests, for tests that choose each field and version.
+
+use bytes::{Bytes, BytesMut};
+use kafka_wire::{KafkaMessage, OutboundFrameLimits, RequestResponsePair, encode_request};
+use kafka_wire_core::{ApiVersion, DecodeLimits, Decoder, KafkaDecode, KafkaEncode};
+use std::io;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// Builds a message from some of its fields. The others keep Kafka's defaults.
+#[macro_export]
+macro_rules! kafka_message {
+    ($Type:ty { $($field:ident: $value:expr),* $(,)? }) => {{
+        let mut message = <$Type>::default();
+        $(message.$field = $value;)*
+        message
+    }};
+}
+
+/// A connection to a broker.
+#[derive(Debug)]
+pub struct KafkaConnection<S> {
+    /// The socket.
+    pub stream: S,
+    sent: i32,
+    received: i32,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> KafkaConnection<S> {
+    /// Uses a socket that is connected.
+    pub fn new(stream: S) -> KafkaConnection<S> {
+        KafkaConnection { stream, sent: 0, received: 0 }
+    }
+
+    /// Sends a request, and does not wait for its response.
+    pub async fn send<R: RequestResponsePair + KafkaEncode>(
+        &mut self,
+        version: i16,
+        request: &R,
+    ) -> io::Result<()> {
+        let mut frame = BytesMut::new();
+        self.sent += 1;
+        let limits = OutboundFrameLimits::new(1 << 30);
+        encode_request(&mut frame, self.sent, Some("test".into()), request, ApiVersion::new(version), limits)
+            .map_err(io::Error::other)?;
+        self.stream.write_all(&frame).await
+    }
+
+    /// Reads the response to the oldest request that has none yet. It must have no further bytes.
+    pub async fn receive<R: RequestResponsePair<Response: KafkaDecode>>(
+        &mut self,
+        version: i16,
+    ) -> io::Result<R::Response> {
+        let mut frame = vec![0; self.stream.read_u32().await? as usize];
+        self.stream.read_exact(&mut frame).await?;
+        self.received += 1;
+        let version = ApiVersion::new(version);
+        let mut decoder =
+            Decoder::new(Bytes::from(frame), DecodeLimits::default()).expect("the response is not too large");
+        assert_eq!(decoder.read_i32(), Ok(self.received), "the responses are in the order of the requests");
+        if R::is_flexible(version) && R::NAME != kafka_wire::ApiVersionsRequest::NAME {
+            decoder.read_tagged_fields().expect("the header is whole");
+        }
+        let response = R::Response::decode(&mut decoder, version).expect("the response can be decoded");
+        assert_eq!(decoder.remaining(), 0);
+        Ok(response)
+    }
+
+    /// Sends a request, and reads its response.
+    pub async fn call<R>(&mut self, version: i16, request: &R) -> io::Result<R::Response>
+    where
+        R: RequestResponsePair<Response: KafkaDecode> + KafkaEncode,
+    {
+        self.send(version, request).await?;
+        self.receive::<R>(version).await
+    }
+}
+
+/// A Produce with one batch.
+pub fn produce_request(topic: &str, partition: i32, acks: i16, batch: Bytes) -> kafka_wire::ProduceRequest {
+    use kafka_wire::produce_request::{PartitionProduceData, TopicProduceData};
+    let data = kafka_message!(PartitionProduceData { index: partition, records: Some(batch) });
+    let topic = kafka_message!(TopicProduceData { name: topic.into(), partition_data: vec![data] });
+    kafka_message!(kafka_wire::ProduceRequest { acks: acks, timeout_ms: 5_000, topic_data: vec![topic] })
+}
+
+/// A Fetch for one partition that waits for up to half a second.
+pub fn fetch_request(topic: &str, partition: i32, offset: i64) -> kafka_wire::FetchRequest {
+    use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
+    let wanted = kafka_message!(FetchPartition {
+        partition: partition,
+        fetch_offset: offset,
+        partition_max_bytes: 1 << 20
+    });
+    let topic = kafka_message!(FetchTopic { topic: topic.into(), partitions: vec![wanted] });
+    kafka_message!(kafka_wire::FetchRequest { max_wait_ms: 500, min_bytes: 1, topics: vec![topic] })
+}
+
+/// An OffsetCommit for one partition.
+pub fn commit_request(
+    (group, member, generation): (&str, &str, i32),
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> kafka_wire::OffsetCommitRequest {
+    use kafka_wire::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    let offset =
+        kafka_message!(OffsetCommitRequestPartition { partition_index: partition, committed_offset: offset });
+    kafka_message!(kafka_wire::OffsetCommitRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        generation_id_or_member_epoch: generation,
+        topics: vec![kafka_message!(OffsetCommitRequestTopic {
+            name: topic.into(),
+            partitions: vec![offset]
+        })],
+    })
+}
+
+/// A JoinGroup of a consumer, with a session of 6 s and a rebalance timeout of 10 s.
+pub fn join_request(group: &str, member: &str) -> kafka_wire::JoinGroupRequest {
+    kafka_message!(kafka_wire::JoinGroupRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        session_timeout_ms: 6_000,
+        rebalance_timeout_ms: 10_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![kafka_message!(kafka_wire::join_group_request::JoinGroupRequestProtocol {
+            name: "range".into()
+        })],
+    })
+}
+
+/// A SyncGroup with the assignments of these members.
+pub fn sync_request(
+    (group, member, generation): (&str, &str, i32),
+    assignments: Vec<(&str, Bytes)>,
+) -> kafka_wire::SyncGroupRequest {
+    use kafka_wire::sync_group_request::SyncGroupRequestAssignment;
+    let one = |(member, bytes): (&str, Bytes)| {
+        kafka_message!(SyncGroupRequestAssignment { member_id: member.into(), assignment: bytes })
+    };
+    kafka_message!(kafka_wire::SyncGroupRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        generation_id: generation,
+        assignments: assignments.into_iter().map(one).collect(),
+    })
+}
+
+/// A Heartbeat of a member of a classic group.
+pub fn heartbeat_request((group, member, generation): (&str, &str, i32)) -> kafka_wire::HeartbeatRequest {
+    kafka_message!(kafka_wire::HeartbeatRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        generation_id: generation
+    })
+}

@@ -1,0 +1,3 @@
+//! Code that several test programs share.
+
+pub mod kafka;
