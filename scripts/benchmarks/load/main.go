@@ -1,0 +1,133 @@
+// Load puts load on a server with Kafka's protocol, and prints one figure. It uses franz-go, which needs little
+// processor time.
+//
+//	load BOOTSTRAP TOPIC create REPLICAS [KEY=VALUE...]  creates the topic with 3 partitions
+//	load BOOTSTRAP TOPIC delete 0
+//	load BOOTSTRAP TOPIC produce|consume RECORDS         prints the records per second
+//	load BOOTSTRAP TOPIC latency RECORDS                 writes 1,000 records per second; prints the p99 in us
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const recordBytes = 1024
+
+var background = context.Background()
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func main() {
+	if len(os.Args) < 5 {
+		log.Fatal("usage: load BOOTSTRAP TOPIC create|delete|produce|consume|latency NUMBER")
+	}
+	topic, action := os.Args[2], os.Args[3]
+	number, err := strconv.Atoi(os.Args[4])
+	check(err)
+	options := []kgo.Opt{
+		kgo.SeedBrokers(strings.Split(os.Args[1], ",")...),
+		kgo.DefaultProduceTopic(topic),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.MaxBufferedRecords(32 << 10),
+		kgo.MetadataMinAge(100 * time.Millisecond),
+	}
+	switch action {
+	case "consume":
+		options = append(options, kgo.ConsumeTopics(topic))
+	case "latency":
+		options = append(options, kgo.ProducerLinger(0))
+	}
+	client, err := kgo.NewClient(options...)
+	check(err)
+	defer client.Close()
+	value := make([]byte, recordBytes)
+	rand.Read(value)
+	switch action {
+	case "create":
+		create(client, topic, number, os.Args[5:])
+	case "delete":
+		request := kmsg.NewPtrDeleteTopicsRequest()
+		request.TopicNames, request.Topics = []string{topic}, []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
+		response, err := request.RequestWith(background, client)
+		check(err)
+		check(kerr.ErrorForCode(response.Topics[0].ErrorCode))
+	case "produce":
+		fmt.Println(produce(client, value, number))
+	case "consume":
+		fmt.Println(consume(client, number))
+	case "latency":
+		fmt.Println(latency(client, value, number))
+	default:
+		log.Fatalf("no action is named %s", action)
+	}
+}
+
+func create(client *kgo.Client, name string, replicas int, settings []string) {
+	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 3, ReplicationFactor: int16(replicas)}
+	for _, setting := range settings {
+		key, value, _ := strings.Cut(setting, "=")
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = append(request.Topics, topic)
+	response, err := request.RequestWith(background, client)
+	check(err)
+	check(kerr.ErrorForCode(response.Topics[0].ErrorCode))
+}
+
+// write sends one record and waits for its acknowledgement.
+func write(client *kgo.Client, value []byte) {
+	check(client.ProduceSync(background, kgo.SliceRecord(value)).FirstErr())
+}
+
+// produce returns the records per second. The time begins when the client has its producer id.
+func produce(client *kgo.Client, value []byte, count int) float64 {
+	write(client, value)
+	began := time.Now()
+	for range count {
+		client.Produce(background, kgo.SliceRecord(value), func(_ *kgo.Record, err error) { check(err) })
+	}
+	check(client.Flush(background))
+	return float64(count) / time.Since(began).Seconds()
+}
+
+// consume returns the records per second.
+func consume(client *kgo.Client, count int) float64 {
+	began, read := time.Now(), 0
+	for read < count {
+		fetches := client.PollFetches(background)
+		check(fetches.Err())
+		read += fetches.NumRecords()
+	}
+	return float64(read) / time.Since(began).Seconds()
+}
+
+// latency returns the p99 of the time until the acknowledgement, in microseconds.
+func latency(client *kgo.Client, value []byte, count int) int64 {
+	write(client, value)
+	times, ticker := make([]time.Duration, count), time.NewTicker(time.Millisecond)
+	for index := range times {
+		<-ticker.C
+		began := time.Now()
+		write(client, value)
+		times[index] = time.Since(began)
+	}
+	slices.Sort(times)
+	return times[count*99/100].Microseconds()
+}
