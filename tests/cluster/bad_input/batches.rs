@@ -100,8 +100,7 @@ fn malformed() -> Vec<(String, ErrorCode, Bytes)> {
         case(&format!("{codec} that says it is none"), CorruptBatch, claimed_plain);
     }
     case("a control batch", CorruptBatch, reseal(changed(|bytes| bytes[22] |= 1 << 5)));
-    let time = |at: usize| changed(|bytes| put(bytes, at, &1i64.to_be_bytes()));
-    case("another largest timestamp than the records'", InvalidTimestamp, reseal(time(35)));
+    case("timestamps of the broker", InvalidTimestamp, reseal(changed(|bytes| bytes[22] |= 1 << 3)));
     case(
         "a producer id without epoch",
         CorruptBatch,

@@ -411,8 +411,8 @@ async fn print_welcome(process: &Process, brokers: &[BrokerHandle], files: FileF
     for other in others {
         print_status(&format!("broker on {}", other.listen_addr()));
     }
-    brokers.iter().for_each(super::print_kafka_address);
     print_status(&next_commands(&endpoints, files));
+    brokers.iter().for_each(super::print_kafka_address);
 }
 
 /// Replaces an unspecified address with the loopback address, for commands on this machine.
