@@ -58,8 +58,8 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
         process.metrics.remove("broker", id);
         broker.observe(&process.metrics);
         if !std::mem::replace(&mut is_ready, true) {
-            super::print_kafka_address(&broker);
             process.set_ready(broker.listen_addr(), &["thalweg.broker"]).await;
+            super::print_kafka_address(&broker);
         }
         let metadata = Arc::clone(broker.metadata());
         let is_in_sync = || !process.shutdown.is_triggered() && metadata.image().reports_in_sync(id);
