@@ -282,7 +282,6 @@ fn limits_are_exact_and_have_their_error_codes() {
         (BatchError::Inflate(InflateError::TooLarge { limit: 1 }), ErrorCode::MessageTooLarge),
         (BatchError::Codec(6), ErrorCode::UnsupportedCompression),
         (BatchError::LogAppendTime, ErrorCode::InvalidTimestamp),
-        (BatchError::LogAppendTime, ErrorCode::InvalidTimestamp),
         (BatchError::Control, ErrorCode::CorruptBatch),
         (BatchError::Crc { expected: 1, actual: 2 }, ErrorCode::CorruptBatch),
     ] {
