@@ -112,8 +112,9 @@ struct Inner {
     next_id: AtomicU64,
     failures: AtomicU64,
     first: Mutex<Option<TaskFailure>>,
-    /// Sorted by start order, so that reports name the tasks in this order.
-    running: Mutex<BTreeMap<u64, (String, AbortHandle)>>,
+    /// Sorted by start order, so that reports name the tasks in this order. A task has no handle while it is
+    /// being spawned.
+    running: Mutex<BTreeMap<u64, (String, Option<AbortHandle>)>>,
 }
 
 // The locks can be used after a panic: no task runs while they are held, and their values are consistent at
@@ -165,9 +166,9 @@ impl Supervisor {
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
         let entry = Entry { inner: Arc::clone(&self.inner), id };
         let label = name.clone();
-        // The lock is held while the task is spawned. So a task that ends at once finds its entry and removes
-        // it.
-        let mut running = lock(&self.inner.running);
+        lock(&self.inner.running).insert(id, (name, None));
+        // The lock must be free here: a runtime that is shutting down drops the task inside `spawn`, and the
+        // task then removes its entry.
         let handle = self.inner.tracker.spawn(async move {
             let cause = match AssertUnwindSafe(task).catch_unwind().await {
                 Err(payload) => Some(FailureCause::Panicked(panic_message(payload.as_ref()))),
@@ -184,7 +185,9 @@ impl Supervisor {
                 None => tracing::debug!(task = %label, "task ended"),
             }
         });
-        running.insert(id, (name, handle.abort_handle()));
+        if let Some((_, abort)) = lock(&self.inner.running).get_mut(&id) {
+            *abort = Some(handle.abort_handle());
+        }
     }
 
     /// The first failure, if a task has failed.
@@ -220,10 +223,13 @@ impl Supervisor {
 
     fn abort_stuck(&self, deadline: Duration) -> SupervisorError {
         let mut tasks = Vec::new();
-        for (name, handle) in lock(&self.inner.running).values() {
+        let running: Vec<_> = lock(&self.inner.running).values().cloned().collect();
+        for (name, handle) in running {
             tracing::error!(task = %name, ?deadline, "task did not end in time, aborting it");
-            tasks.push(name.clone());
-            handle.abort();
+            tasks.push(name);
+            if let Some(handle) = handle {
+                handle.abort();
+            }
         }
         SupervisorError::Stuck { tasks, deadline, first: self.first_failure() }
     }

@@ -78,3 +78,16 @@ async fn a_stuck_task_is_named_and_aborted() {
     assert_eq!(tasks.join(LONG).await, Ok(()));
     assert!(tasks.running().is_empty());
 }
+
+#[test]
+fn a_task_that_is_spawned_after_the_end_of_the_runtime_does_not_block() {
+    let (done, running) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let ended = tokio::runtime::Builder::new_current_thread().build().unwrap().handle().clone();
+        let _entered = ended.enter();
+        let tasks = Supervisor::new(Shutdown::new());
+        tasks.spawn("late", async {});
+        done.send(tasks.running())
+    });
+    assert_eq!(running.recv_timeout(Duration::from_secs(60)), Ok(Vec::new()));
+}
