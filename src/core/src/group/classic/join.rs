@@ -65,6 +65,10 @@ impl ClassicGroup {
         now: Duration,
         effects: &mut Effects,
     ) {
+        if self.size() == 0 {
+            // An empty group gets no ticks, so this time may be long past.
+            self.wake_at = None;
+        }
         let mut names = BTreeSet::new();
         join.protocols.retain(|(name, _)| names.insert(Arc::clone(name)));
         let (id, former) = match self.admit(&join, limits, now) {

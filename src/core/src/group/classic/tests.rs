@@ -316,3 +316,13 @@ proptest! {
         prop_assert_eq!((rig.group.size(), rig.answers.len() as u64, rig.stored), (0, rig.calls, None));
     }
 }
+
+#[test]
+fn a_group_that_was_empty_for_long_asks_for_no_tick_in_the_past() {
+    let mut rig = Rig::default();
+    rig.join(new("a"));
+    rig.leave(sender("a", 0)).unwrap();
+    rig.now += Duration::from_secs(1_000);
+    rig.join(new("b"));
+    assert!(rig.group.next_wake() >= Some(rig.now));
+}
