@@ -96,15 +96,36 @@ pub(crate) fn read_up_to(
 
 /// Replaces a state file. After a crash at any point the file has either the old or the new content.
 pub(crate) fn replace(storage: &dyn Storage, path: &Path, bytes: &[u8]) -> Result<(), StateFileError> {
+    write_and_rename(storage, path, bytes, true)?;
+    storage.sync_dir(path.parent().unwrap_or(Path::new("."))).map_err(|err| StateFileError::new(path, err))
+}
+
+/// Like [`replace`], without waiting for the disk. A power cut can leave the file damaged until the file and
+/// its folder are synced.
+pub(crate) fn replace_unsynced(
+    storage: &dyn Storage,
+    path: &Path,
+    bytes: &[u8],
+) -> Result<(), StateFileError> {
+    write_and_rename(storage, path, bytes, false)
+}
+
+fn write_and_rename(
+    storage: &dyn Storage,
+    path: &Path,
+    bytes: &[u8],
+    sync: bool,
+) -> Result<(), StateFileError> {
     let io = |err: io::Error| StateFileError::new(path, err);
     let mut temp = OsString::from(path);
     temp.push(TEMP_SUFFIX);
     let temp = PathBuf::from(temp);
     let file = storage.open(&temp, OpenMode::Truncate).map_err(io)?;
     file.write_all_at(&mut [IoSlice::new(bytes)], 0).map_err(io)?;
-    file.sync_data().map_err(io)?;
-    storage.rename(&temp, path).map_err(io)?;
-    storage.sync_dir(path.parent().unwrap_or(Path::new("."))).map_err(io)
+    if sync {
+        file.sync_data().map_err(io)?;
+    }
+    storage.rename(&temp, path).map_err(io)
 }
 
 #[cfg(test)]

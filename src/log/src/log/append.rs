@@ -16,6 +16,10 @@ use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, cr
 use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{LeaderEpoch, Moment, Offset, Timestamp};
 
+/// With write caching, a log is synced in the background after this many bytes. A disk that gets gigabytes at
+/// once answers nothing else for seconds, and appends need it now and then.
+const MAX_CACHED_BYTES: u64 = 32 << 20;
+
 /// Where an appended batch is in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
@@ -244,7 +248,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         let disk_space = &self.volume.disk_space;
         disk_space.take(len).map_err(|err| self.disk_full_error(segment, err))?;
-        if disk_space.is_ample() {
+        // A reservation can wait for the disk, which may be busy with cached writes for seconds.
+        if disk_space.is_ample() && !config.write_caching {
             segment.reserve_for(len, config);
         }
         segment.write(slices).map_err(|failure| {
@@ -298,6 +303,7 @@ impl Log {
             }
             ended.extend(apply(&mut appender.producers, header, marker.as_ref(), now));
             end = header.next_offset();
+            appender.bytes_since_flush += header.size() as u64;
         }
         if is_transactional {
             self.note_ended(appender, &ended);
@@ -334,7 +340,9 @@ impl Log {
     }
 
     fn wants_flush(&self, appender: &Appender, config: &LogConfig) -> bool {
-        !config.write_caching || config.flush_messages.is_some_and(|limit| appender.since_flush >= limit)
+        !config.write_caching
+            || appender.bytes_since_flush >= MAX_CACHED_BYTES
+            || config.flush_messages.is_some_and(|limit| appender.since_flush >= limit)
     }
 
     /// The active segment, after a roll if the next batch requires one.

@@ -5,6 +5,7 @@
 //! Otherwise they are segments of the log again, until retention removes them.
 
 use super::flush::SyncPosition;
+use super::roll::sync_rolls;
 use super::{Appender, Lifecycle, Log};
 use crate::error::StorageError;
 use crate::producer_state::ProducerStates;
@@ -44,6 +45,10 @@ impl Log {
         few: usize,
     ) -> Result<(), StorageError> {
         let flushing = (!unsynced.is_empty()).then_some(flushing);
+        if flushing.is_some() {
+            sync_rolls(&self.location, [self.segments()[0].base()])
+                .inspect_err(|err| self.volume.fail(err))?;
+        }
         let sync = || if flushing.is_some() { self.sync_detached(&unsynced) } else { Ok(()) };
         let (volume, waiting) = (&self.volume, self.detached().len());
         let is_for_later = waiting > few && volume.reclaimer.takes_deletions() && volume.is_syncing();

@@ -1,9 +1,11 @@
 //! Makes appended records stable: syncs them to the disk.
 
+use super::roll::sync_rolls;
 use super::{Appender, Lifecycle, Log};
 use crate::committer::FlushListener;
 use crate::error::StorageError;
 use crate::journal::Frame;
+use crate::producer_state::Snapshot;
 use crate::segment::Segment;
 use crate::storage::{BatchedStorage, Storage};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -138,7 +140,7 @@ impl Log {
         self.volume.check()?;
         let (target, closed, active, size) = {
             let mut appender = self.appender();
-            (appender.since_flush, appender.dirty_since) = (0, None);
+            (appender.since_flush, appender.bytes_since_flush, appender.dirty_since) = (0, 0, None);
             let active = Arc::clone(&appender.active);
             let size = active.size();
             (self.log_end_offset(), appender.unsynced.clone(), active, size)
@@ -160,6 +162,10 @@ impl Log {
                 segment.sync_index(&*self.location.storage)?;
                 // After an error, the space stays reserved until the segment is deleted.
                 let _ = segment.release_reserved();
+            }
+            if !closed.is_empty() {
+                let _syncing = self.volume.watch.syncing();
+                sync_rolls(&self.location, closed[1..].iter().chain([&active]).map(|next| next.base()))?;
             }
             if active.take_dirty() { sync(&active) } else { Ok(()) }
         })();
@@ -198,7 +204,7 @@ impl Log {
             let mut appender = match self.appender.try_lock() {
                 Ok(appender) => appender,
                 Err(TryLockError::Poisoned(appender)) => appender.into_inner(),
-                // The other thread may be rolling a segment, which needs several syncs.
+                // The other thread may be rolling a segment, which writes several files.
                 Err(TryLockError::WouldBlock) => return JournalAttempt::Busy,
             };
             if self.lifecycle() == Lifecycle::Deleted
@@ -217,7 +223,7 @@ impl Log {
                 Some(len) if len <= most => {}
                 _ => return JournalAttempt::NeedsSync,
             }
-            (appender.since_flush, appender.dirty_since) = (0, None);
+            (appender.since_flush, appender.bytes_since_flush, appender.dirty_since) = (0, 0, None);
             (self.log_end_offset(), active, size)
         };
         let Ok(file) = active.file() else { return JournalAttempt::NeedsSync };
@@ -404,7 +410,8 @@ impl Log {
             appender.active.seal_without_index()?;
         }
         self.write_aborts(&appender);
-        self.summarize_active(&mut appender, is_complete.then_some(storage))?;
+        let write_snapshot = |snapshot: &Snapshot| snapshot.write(storage, &self.location.dir);
+        self.summarize_active(&mut appender, is_complete.then_some(write_snapshot))?;
         // An epoch without records need not be stored, because it starts at the log's end.
         if appender.epochs.unwritten_from().is_some_and(|from| from < self.log_end_offset()) {
             match batch {

@@ -146,6 +146,8 @@ struct Appender {
     unsynced: Vec<Arc<Segment>>,
     /// Number of records since the last sync started.
     since_flush: u64,
+    /// The bytes of these records.
+    bytes_since_flush: u64,
     /// When the oldest unsynced record was appended.
     dirty_since: Option<Timestamp>,
     /// Whether the directory's registry lists the log as one that waits for `flush.ms`.

@@ -1,6 +1,7 @@
 //! Recovery after a crash: checks every batch from the recovery point on. The newest segment then ends
 //! before its first damaged batch. `cut.rs` keeps stable records that follow it.
 
+use super::roll::sync_rolls;
 use super::{CutFile, RecoveryReport, cut};
 use crate::config::LogConfig;
 use crate::error::{OpenError, StorageError};
@@ -168,6 +169,10 @@ pub(super) fn recover(
             store_index(location, &segment, is_last || scan.damage.is_some());
         }
         i += 1;
+    }
+    // After a kill, the files of a roll may be only in the page cache.
+    if segments.len() > first + 1 {
+        sync_rolls(location, segments[first + 1..].iter().map(|segment| segment.base()))?;
     }
     Ok(Recovered { segments, end, scanned_from, epochs, scanned, damaged })
 }

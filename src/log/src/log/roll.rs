@@ -4,7 +4,10 @@ use super::append::Incoming;
 use super::{Appender, Log};
 use crate::config::LogConfig;
 use crate::error::{AppendError, ReadError, StorageError};
-use crate::segment::Segment;
+use crate::producer_state::{Snapshot, snapshot_file_name};
+use crate::segment::{Location, Segment};
+use crate::storage::OpenMode;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use thalweg_core::{Offset, Timestamp, TopicPartition};
 
@@ -71,6 +74,8 @@ impl Log {
 
     /// Closes the active segment and starts a new one at the log's end. After an error the old segment stays
     /// active, and a later call tries again.
+    ///
+    /// Syncs nothing, because one sync can wait for all cached writes of the disk. See [`sync_rolls`].
     pub(super) fn roll(&self, appender: &mut Appender, config: &LogConfig) -> Result<(), StorageError> {
         self.replace_active(appender, config).inspect_err(|err| self.volume.watch.note(err))
     }
@@ -82,9 +87,13 @@ impl Log {
         // Take the snapshot before the first batch of the new segment, so that a restart replays at most one
         // segment. If a crash shortens the log, the next start deletes the snapshot, because it is above the
         // log's end.
-        self.summarize_active(appender, Some(&*self.location.storage))?;
-        let new = self.create_segment(base, config)?;
-        // This is needed even if its batches are already stable, because its indexes are not.
+        let Location { storage, dir, .. } = &self.location;
+        self.summarize_active(
+            appender,
+            Some(|snapshot: &Snapshot| snapshot.write_unsynced(&**storage, dir)),
+        )?;
+        let new = self.create_unsynced_segment(base, config)?;
+        // This is needed even if its batches are already stable, because its indexes and the roll are not.
         appender.unsynced.push(old);
         let mut segments = self.segments().to_vec();
         segments.push(Arc::clone(&new));
@@ -109,8 +118,7 @@ impl Log {
         config: &LogConfig,
     ) -> Result<Arc<Segment>, StorageError> {
         let dir = &self.location.dir;
-        let new = Segment::create(self.location.clone(), base, config)
-            .map_err(|err| StorageError::io("create a segment in", dir, err))?;
+        let new = self.create_unsynced_segment(base, config)?;
         let _syncing = self.volume.watch.syncing();
         if let Err(err) = self.location.storage.sync_dir(dir) {
             // The empty segment is inside the range of the previous one. The next start would delete it, so
@@ -118,8 +126,37 @@ impl Log {
             let _ = new.remove();
             return Err(StorageError::io("sync", dir, err));
         }
-        Ok(Arc::new(new))
+        Ok(new)
     }
+
+    fn create_unsynced_segment(
+        &self,
+        base: Offset,
+        config: &LogConfig,
+    ) -> Result<Arc<Segment>, StorageError> {
+        let new = Segment::create(self.location.clone(), base, config);
+        new.map(Arc::new).map_err(|err| StorageError::io("create a segment in", &self.location.dir, err))
+    }
+}
+
+/// Makes the rolls at these offsets stable: the snapshots of the producers, and the names of the new
+/// segments. This must happen before a record after a roll counts as stable, and before the segment before
+/// a roll is deleted.
+pub(super) fn sync_rolls(
+    location: &Location,
+    bases: impl IntoIterator<Item = Offset>,
+) -> Result<(), StorageError> {
+    let Location { storage, dir, .. } = location;
+    for base in bases {
+        let path = dir.join(snapshot_file_name(base));
+        match storage.open(&path, OpenMode::ReadWrite).and_then(|file| file.sync_data()) {
+            Err(err) if err.kind() != ErrorKind::NotFound => {
+                return Err(StorageError::io("sync", &path, err));
+            }
+            _ => {}
+        }
+    }
+    storage.sync_dir(dir).map_err(|err| StorageError::io("sync", dir, err))
 }
 
 /// Approximately when the first record of a segment was written. This is between the last write to the

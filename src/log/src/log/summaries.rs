@@ -5,9 +5,9 @@ use super::producers::each_batch;
 use super::{Appender, Log, OpenLog};
 use crate::error::ReadError;
 use crate::leader_epoch::LeaderEpochs;
+use crate::producer_state::Snapshot;
 use crate::segment::Segment;
 use crate::state_file::StateFileError;
-use crate::storage::Storage;
 use crate::summary::SegmentSummary;
 use std::sync::Arc;
 use thalweg_core::Offset;
@@ -23,19 +23,19 @@ impl Log {
         current.filter_map(|(segment, end)| segment.summary().filter(|summary| summary.end == end)).collect()
     }
 
-    /// Completes the summary of the active segment before a roll or a close. Writes a snapshot of the producers to
-    /// `snapshot_to`, if that is given.
+    /// Completes the summary of the active segment before a roll or a close. Writes a snapshot of the producers with
+    /// `write_snapshot`, if that is given.
     pub(super) fn summarize_active(
         &self,
         appender: &mut Appender,
-        snapshot_to: Option<&dyn Storage>,
+        write_snapshot: Option<impl FnOnce(&Snapshot) -> Result<(), StateFileError>>,
     ) -> Result<(), StateFileError> {
         if self.first_damaged().is_none() {
             // Retention may have removed the damaged segment. What it said of its producers is gone for good.
             appender.producers.set_incomplete(false);
         }
-        if let Some(storage) = snapshot_to {
-            appender.active.note_snapshot(appender.producers.take_snapshot(storage, &self.location.dir)?);
+        if let Some(write) = write_snapshot {
+            appender.active.note_snapshot(appender.producers.take_snapshot_with(write)?);
         }
         note_closed(&appender.active, self.log_end_offset(), appender.epochs.epochs());
         Ok(())

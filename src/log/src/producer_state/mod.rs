@@ -295,8 +295,16 @@ impl ProducerStates {
         storage: &dyn Storage,
         dir: &Path,
     ) -> Result<Option<(Offset, u32)>, StateFileError> {
+        self.take_snapshot_with(|snapshot| snapshot.write(storage, dir))
+    }
+
+    /// Like [`ProducerStates::take_snapshot`], but `write` stores it.
+    pub(crate) fn take_snapshot_with(
+        &mut self,
+        write: impl FnOnce(&Snapshot) -> Result<(), StateFileError>,
+    ) -> Result<Option<(Offset, u32)>, StateFileError> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
-        snapshot.write(storage, dir)?;
+        write(&snapshot)?;
         self.snapshot_written(snapshot.offset());
         Ok(Some((snapshot.offset(), snapshot.checksum())))
     }

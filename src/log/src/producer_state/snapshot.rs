@@ -179,6 +179,11 @@ impl Snapshot {
     pub fn write(&self, storage: &dyn Storage, dir: &Path) -> Result<(), StateFileError> {
         state_file::replace(storage, &dir.join(snapshot_file_name(self.offset)), &self.bytes)
     }
+
+    /// Like [`Snapshot::write`], without syncs. A power cut can leave the file damaged.
+    pub(crate) fn write_unsynced(&self, storage: &dyn Storage, dir: &Path) -> Result<(), StateFileError> {
+        state_file::replace_unsynced(storage, &dir.join(snapshot_file_name(self.offset)), &self.bytes)
+    }
 }
 
 /// The offsets of all snapshots in a folder, in no particular order.

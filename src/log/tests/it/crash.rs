@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchIter, ValidBatch};
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
 use thalweg_log::{AppendError, Log, LogManager, ReadBound};
 
 const DIR: &str = "/data";
@@ -368,5 +368,79 @@ fn power_cuts_in_random_histories_lose_nothing_stable() {
     for seed in 10..70 {
         let script = random_script(&mut Dice(seed));
         cut_everywhere(&script, seed, 7, seed % 2 == 0, seed % 3 != 0);
+    }
+}
+
+/// Opens a log with write caching, and fills three segments without a sync.
+fn roll_twice(sim: &SimStorage) -> (LogManager, Arc<Log>) {
+    let config = thalweg_log::LogConfig { write_caching: true, ..small() };
+    let manager = crate::harness::open(&(Arc::new(sim.clone()) as _), DIR.as_ref(), &config).unwrap();
+    let log = open_log(&manager, &config).unwrap();
+    if log.log_end_offset() == Offset::ZERO {
+        log.append_as_leader(&produced(1_000, 1, stamp(0, 0, 0)), EPOCH, NOW).unwrap();
+        sim.fail_nth(&[OpKind::SyncData, OpKind::SyncDir], 1, FaultError::Io);
+        while log.segment_count() < 3 {
+            log.append_as_leader(&plain(1_000, 600), EPOCH, NOW).expect("an append syncs nothing");
+        }
+        sim.clear_faults();
+    }
+    (manager, log)
+}
+
+#[test]
+fn a_roll_syncs_nothing_and_becomes_stable_with_the_next_sync_or_the_next_start() {
+    for is_killed in [false, true] {
+        let sim = SimStorage::new(1);
+        let (manager, log) = roll_twice(&sim);
+        let (end, files) = (log.log_end_offset(), snapshots(&sim));
+        assert_eq!(files.len(), 2);
+        if !is_killed {
+            crate::harness::flush(&manager, &log);
+        }
+        drop((manager, log));
+        if is_killed {
+            assert_eq!(roll_twice(&sim).1.flushed_offset(), end);
+        }
+        sim.power_cut_strict();
+        sim.restart();
+        assert_eq!(snapshots(&sim), files, "killed: {is_killed}");
+        assert_eq!(roll_twice(&sim).1.log_end_offset(), end);
+    }
+}
+
+#[test]
+fn segments_are_deleted_only_after_the_roll_that_closed_them_is_stable() {
+    for (seed, cut) in (0..20).flat_map(|seed| (0..20).map(move |cut| (seed, cut))) {
+        let sim = SimStorage::new(seed);
+        let (manager, log) = roll_twice(&sim);
+        let end = log.log_end_offset();
+        log.set_high_watermark(end);
+        sim.cut_after_ops(cut);
+        let _ = log.delete_records(end);
+        drop((manager, log));
+        sim.power_cut();
+        sim.restart();
+        let names = sim.list(&PathBuf::from(DIR).join("t-0")).unwrap();
+        assert!(names.iter().any(|entry| entry.name.ends_with(".log")), "seed {seed}, cut {cut}");
+    }
+}
+
+/// The names and lengths of the producers' snapshots.
+fn snapshots(sim: &SimStorage) -> BTreeMap<String, u64> {
+    let dir = PathBuf::from(DIR).join("t-0");
+    let names = sim.list(&dir).unwrap().into_iter().map(|entry| entry.name);
+    let len = |name: &str| sim.open(&dir.join(name), OpenMode::Read).unwrap().len().unwrap();
+    names.filter(|name| name.ends_with(".snapshot")).map(|name| (name.clone(), len(&name))).collect()
+}
+
+#[test]
+fn cached_writes_are_synced_after_32_mib() {
+    let config = thalweg_log::LogConfig { write_caching: true, ..Default::default() };
+    let manager = crate::harness::open(&(Arc::new(SimStorage::new(1)) as _), DIR.as_ref(), &config).unwrap();
+    let (log, batch) = (open_log(&manager, &config).unwrap(), plain(1_000, 512 << 10));
+    for count in 1..=130 {
+        log.append_as_leader(&batch, EPOCH, NOW).unwrap();
+        manager.run_committers();
+        assert_eq!(log.flushed_offset(), Offset(count / 64 * 64));
     }
 }
