@@ -15,7 +15,19 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many bytes are read before the length of a request is known. So many never wait for room.
 pub const SMALL_BYTES: usize = 16 << 10;
 /// The most memory that is reserved for a request at first. More follows with the bytes that arrive.
-const FIRST_RESERVED_BYTES: usize = 2 << 20;
+const FIRST_RESERVED_BYTES: usize = 4 << 20;
+/// A buffer grows by this factor.
+const GROWTH: usize = 16;
+
+/// The capacity of the buffer for a request of `len` bytes of which `received` have arrived. Growing copies
+/// the buffer, so the last step is the largest.
+fn capacity_for(len: usize, received: usize) -> usize {
+    let mut capacity = len;
+    while capacity > FIRST_RESERVED_BYTES.max(GROWTH * received) {
+        capacity = capacity.div_ceil(GROWTH);
+    }
+    capacity
+}
 
 /// The requests of one connection.
 pub struct Frames<'a, R> {
@@ -83,12 +95,8 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
             if len > SMALL_BYTES && turn.is_none() && !budget.has_room() {
                 turn = budget.room_or_turn().await.map(|permit| (permit, Instant::now() + TURN_TIMEOUT));
             }
-            let (received, missing) = (self.buffer.len(), len - self.buffer.len());
-            if self.buffer.capacity() - received < missing.min(SMALL_BYTES)
-                || (received <= SMALL_BYTES && self.buffer.capacity() < len)
-            {
-                self.buffer.reserve(missing.min(FIRST_RESERVED_BYTES.max(8 * received)));
-            }
+            let received = self.buffer.len();
+            self.buffer.reserve(capacity_for(len, received) - received);
             self.read(turn.as_ref().map_or_else(|| Instant::now() + stall_timeout, |(_, until)| *until))
                 .await?;
             held.resize(self.buffer.len().saturating_sub(SMALL_BYTES));
@@ -101,6 +109,24 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
             Err(_) => Err(End::Silent),
             Ok(Ok(0) | Err(_)) => Err(End::Closed),
             Ok(Ok(_)) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_grows_with_the_received_bytes_and_copies_few_of_them() {
+        for len in [5, FIRST_RESERVED_BYTES, FIRST_RESERVED_BYTES + 1, 17_000_001, 100 << 20] {
+            let (mut received, mut copied) = (0, 0);
+            while received < len {
+                let capacity = capacity_for(len, received);
+                assert!(capacity > received && capacity <= FIRST_RESERVED_BYTES.max(GROWTH * received));
+                (copied, received) = (copied + received, capacity);
+            }
+            assert!(received == len && copied <= len / 10, "{len}: {copied} copied");
         }
     }
 }
