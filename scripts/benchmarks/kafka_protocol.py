@@ -112,11 +112,12 @@ def take_turn(settings: Settings, load: Path, side: Side, nodes: int, topic: str
     ]
     subprocess.run(franz_go("create", nodes, "file.delete.delay.ms=0", *side.topic_settings), check=True)
     for case, command, pattern in cases:
+        # The pages of the earlier cases would otherwise be written during this one.
+        os.sync()
         before = side.cpu_seconds()
         output = subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT).strip()
         yield f"{case}: records/s", float(re.findall(pattern, output)[-1])
         yield f"{case}: server CPU, s/GB", (side.cpu_seconds() - before) / (count * RECORD_BYTES / 1e9)
-    # The pages of the earlier cases would otherwise be written during this one.
     os.sync()
     p99 = subprocess.check_output(franz_go("latency", settings.size(3_000, 100)), timeout=servers.WAIT_LIMIT)
     yield "one at a time, 1,000/s: p99, us", float(p99)

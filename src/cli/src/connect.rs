@@ -72,7 +72,8 @@ pub fn unconnected(global: &Global) -> impl FnOnce(ClientError) -> CliError {
             CliError::failed(error).with_hint("check --tls-ca-file, and the address in --bootstrap")
         }
         error => CliError::failed(error).with_hint(format!(
-            "is a broker running on {}? Start one with `thalweg dev`, or set another address with --bootstrap",
+            "is a broker running on {}? Start one with `thalweg dev`, or set another address with --bootstrap \
+             (not that for Kafka's protocol)",
             global.bootstrap.join(",")
         )),
     }

@@ -153,12 +153,18 @@ async fn create_missing(call: &Call, results: &[v1::DescribeTopicResult]) -> Opt
     if missing.is_empty() {
         return None;
     }
-    let created = crate::topics::create_all(call, missing, false).await.into_iter();
+    let created = crate::topics::create_all(call, missing, false).await;
+    for (topic, _) in created.iter().filter(|(_, created)| created.is_ok()) {
+        tracing::info!(
+            topic,
+            "a Kafka client has asked for a missing topic; --kafka-auto-create-topics has created it"
+        );
+    }
     let code = |error: ApiError| match codes::of_topic(&error) {
         code @ (codes::INVALID_TOPIC_EXCEPTION | codes::TOPIC_AUTHORIZATION_FAILED) => code,
         _ => codes::UNKNOWN_TOPIC_OR_PARTITION,
     };
-    Some(created.filter_map(|(name, created)| Some((name, code(created.err()?)))).collect())
+    Some(created.into_iter().filter_map(|(name, created)| Some((name, code(created.err()?)))).collect())
 }
 
 async fn by_id(

@@ -91,3 +91,27 @@ fn the_port_is_refused_with_access_control() {
         .run()
         .usage_error(&["--kafka-listen", "--access-control off"]);
 }
+
+#[test]
+fn dev_names_the_flags_whose_ports_overlap() {
+    let folder = tempfile::tempdir().unwrap();
+    Cli::new(&[
+        "dev",
+        "--brokers",
+        "2",
+        "--listen",
+        "127.0.0.1:1",
+        "--kafka-listen",
+        "127.0.0.1:2",
+        "--data-dir",
+    ])
+    .args([folder.path()])
+    .run()
+    .usage_error(&["--listen", "--kafka-listen", "overlap"]);
+}
+
+#[tokio::test]
+async fn a_command_at_the_port_for_kafka_gets_a_hint() {
+    let (_dev, api) = start().await;
+    Cli::new(&["topic", "list", "--bootstrap", &address(&api).await]).run().refused(&["Kafka's protocol"]);
+}

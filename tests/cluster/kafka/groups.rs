@@ -4,7 +4,7 @@ use super::{Kafka, connect, start};
 use crate::harness::{Api, batch};
 use bytes::Bytes;
 use kafka_wire::leave_group_request::MemberIdentity;
-use kafka_wire::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetFetchRequest};
 use thalweg_tests::kafka::{commit_request, heartbeat_request, join_request, sync_request};
 use thalweg_tests::kafka_message as message;
@@ -120,4 +120,20 @@ async fn a_commit_that_has_not_begun_when_its_connection_is_closed_is_dropped() 
     socket.read_to_end(&mut Vec::new()).await.unwrap();
     let all = message!(OffsetFetchRequest { group_id: "g".into(), topics: None });
     assert_eq!(kafka.call(7, &all).await.unwrap().topics[0].partitions[0].committed_offset, 2);
+}
+
+#[tokio::test]
+async fn the_offset_of_a_deleted_topic_does_not_count_for_its_successor() {
+    let (dev, api) = start().await;
+    api.produce_batch("t", 0, batch(&[b"a", b"b"])).await.unwrap();
+    let mut kafka = connect(&api).await;
+    let id = join(&mut kafka).await;
+    assert_eq!(commit(&mut kafka, &id, 1, 2).await, 0);
+    dev.cli(&["topic", "delete", "t"]).run().ok();
+    api.create_topic("t", 1, &[]).await;
+    api.produce_batch("t", 0, batch(&[b"c", b"d", b"e"])).await.unwrap();
+    let topic = message!(OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0] });
+    let group = message!(OffsetFetchRequestGroup { group_id: "g".into(), topics: Some(vec![topic]) });
+    let fetched = kafka.call(9, &message!(OffsetFetchRequest { groups: vec![group] })).await.unwrap();
+    assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 0);
 }

@@ -57,12 +57,10 @@ const KAFKA_DEFAULTS: [(&str, &str); 18] = [
     ("remote.storage.enable", "false"),
 ];
 
-/// Whether only Kafka has this setting. With a value: whether that is also Kafka's default.
-fn is_only_in_kafka(key: &str, value: Option<&str>) -> bool {
-    let is_meant = |(name, default): &(&str, &str)| {
-        *name == key && value.is_none_or(|value| value.eq_ignore_ascii_case(default))
-    };
-    ConfigKey::find(key).is_none() && KAFKA_DEFAULTS.iter().any(is_meant)
+/// Kafka's default, if only Kafka has this setting.
+fn kafka_default(key: &str) -> Option<&'static str> {
+    let found = KAFKA_DEFAULTS.iter().find(|(name, _)| *name == key);
+    found.filter(|_| ConfigKey::find(key).is_none()).map(|(_, default)| *default)
 }
 
 /// The settings to store, from the keys and values of a request.
@@ -72,8 +70,11 @@ pub(super) fn to_set<'a>(
     let mut set = BTreeMap::new();
     for (key, value) in given {
         let value = value.ok_or_else(|| invalid_config(format!("{key} has no value")))?;
-        if !is_only_in_kafka(key, Some(value)) && set.insert(key.to_owned(), value.to_owned()).is_some() {
-            return Err(ApiError::invalid("configs", format!("{key} is named twice")));
+        match kafka_default(key) {
+            Some(default) if value.eq_ignore_ascii_case(default) => {}
+            Some(default) => return Err(invalid_config(format!("only {default:?} is supported for {key}"))),
+            None if set.insert(key.to_owned(), value.to_owned()).is_none() => {}
+            None => return Err(ApiError::invalid("configs", format!("{key} is named twice"))),
         }
     }
     Ok(set)
@@ -278,7 +279,7 @@ fn incremental_changes(wanted: &[AlterableConfig], present: &[v1::ConfigEntry]) 
         let is_list = ConfigKey::find(key).is_some_and(|key| matches!(key.kind, Kind::CleanupPolicy));
         match config.config_operation {
             SET => values.push((key, given.map(str::to_owned))),
-            DELETE if is_only_in_kafka(key, None) => {}
+            DELETE if kafka_default(key).is_some() => {}
             DELETE => unset.push(key.to_owned()),
             operation @ (APPEND | SUBTRACT) if is_list => {
                 let given = Vec::from_iter(given.unwrap_or_default().split(',').map(str::trim));
@@ -297,4 +298,16 @@ fn incremental_changes(wanted: &[AlterableConfig], present: &[v1::ConfigEntry]) 
         }
     }
     Ok((to_set(values.iter().map(|(key, value)| (*key, value.as_deref())))?, unset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_that_only_kafka_has_is_accepted_only_with_its_default() {
+        let set = |value| to_set([("remote.storage.enable", Some(value))].into_iter());
+        assert!(set("FALSE").unwrap().is_empty());
+        assert!(set("true").unwrap_err().to_string().contains("only \"false\" is supported"));
+    }
 }

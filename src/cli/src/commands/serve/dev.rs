@@ -383,7 +383,18 @@ async fn first_kafka_port(
     access: &AccessConfig,
 ) -> Result<Option<SocketAddr>, CliError> {
     if let Some(address) = &args.kafka_listen {
-        return super::resolve_kafka(address, access).await.map(Some);
+        let kafka = super::resolve_kafka(address, access).await?;
+        let shares_host =
+            kafka.ip() == listen.ip() || kafka.ip().is_unspecified() || listen.ip().is_unspecified();
+        if shares_host
+            && kafka.port().min(listen.port()) != 0
+            && kafka.port().abs_diff(listen.port()) < brokers
+        {
+            return Err(CliError::usage(format_args!(
+                "the ports of --listen {listen} and --kafka-listen {kafka} overlap: each flag needs one port for each broker"
+            )));
+        }
+        return Ok(Some(kafka));
     }
     // The ports of --listen come first. Who asks for free ports there runs several clusters.
     let is_usual = listen.port() != 0 && listen.port().abs_diff(KAFKA_PORT) >= brokers;
