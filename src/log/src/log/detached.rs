@@ -18,6 +18,14 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use thalweg_core::Offset;
 
 impl Log {
+    /// Makes the rolls up to `start` stable. Call this before the log start moves there: the snapshots of these
+    /// rolls then hold all that is left of the producers of the deleted records.
+    pub(super) fn sync_rolls_up_to(&self, appender: &Appender, start: Offset) -> Result<(), StorageError> {
+        let segments = appender.unsynced.iter().chain([&appender.active]);
+        let rolls = segments.skip(1).map(|segment| segment.base()).take_while(|base| *base <= start);
+        sync_rolls(&self.location, rolls).inspect_err(|err| self.volume.fail(err))
+    }
+
     /// Takes the first `count` segments out of the log. Returns the base offsets of those that are not
     /// synced. Readers that hold the segments can continue. The files are deleted later.
     pub(super) fn detach_segments(&self, appender: &mut Appender, count: usize) -> Vec<Offset> {
@@ -45,10 +53,6 @@ impl Log {
         few: usize,
     ) -> Result<(), StorageError> {
         let flushing = (!unsynced.is_empty()).then_some(flushing);
-        if flushing.is_some() {
-            sync_rolls(&self.location, [self.segments()[0].base()])
-                .inspect_err(|err| self.volume.fail(err))?;
-        }
         let sync = || if flushing.is_some() { self.sync_detached(&unsynced) } else { Ok(()) };
         let (volume, waiting) = (&self.volume, self.detached().len());
         let is_for_later = waiting > few && volume.reclaimer.takes_deletions() && volume.is_syncing();

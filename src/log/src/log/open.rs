@@ -126,7 +126,7 @@ impl Log {
             );
         }
         let mut epochs = open_epochs(location, &found, recovery_point, &stored)?;
-        let Recovered { mut segments, mut end, scanned, damaged: unscanned, .. } = found;
+        let Recovered { mut segments, mut end, scanned, scanned_from, damaged: unscanned, .. } = found;
         if end < open.log_start {
             // The remaining records were deleted before the crash.
             segments = start_at(location, config, &segments, open.log_start)?;
@@ -141,6 +141,9 @@ impl Log {
         let log_start = open.log_start.max(segments[0].base());
         epochs.truncate_from_start(log_start)?;
         let high_watermark = open.high_watermark.clamp(log_start, end);
+        if report.recovered {
+            producers::renew_snapshots(location, &segments, scanned_from)?;
+        }
         let unwritten_abort = build_aborts(location, &segments, &scanned)?;
         let Restored { producers, uncommitted, unread } =
             open_producers(location, &segments, end, high_watermark, *now)?;

@@ -2,8 +2,9 @@
 
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::AbortedTransaction;
-use crate::producer_state::{EndedTransaction, ProducerBatch, ProducerStates};
+use crate::producer_state::{EndedTransaction, ProducerBatch, ProducerStates, snapshot_file_name};
 use crate::segment::{BatchScan, Location, ScanError, Segment};
+use crate::state_file;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchHeader, BatchRef, check_crc};
 use thalweg_core::transaction::{EndMarker, Outcome};
@@ -155,6 +156,30 @@ pub(super) fn restore(
     uncommitted.extend(uncommitted_aborts(segments, end, high_watermark));
     restore_older_batches(&mut producers, segments)?;
     Ok(Restored { producers, uncommitted, unread })
+}
+
+/// Writes the snapshots of the rolls above `after` again, or builds them from the log. A power cut may have
+/// damaged them, and after a failed sync only a new write makes them stable. A full disk is no error.
+pub(super) fn renew_snapshots(
+    location: &Location,
+    segments: &[Arc<Segment>],
+    after: Offset,
+) -> Result<(), ReadError> {
+    let (storage, dir) = (&*location.storage, &location.dir);
+    for at in (1..segments.len()).filter(|at| segments[*at].base() > after) {
+        // This deletes a damaged snapshot.
+        let (mut producers, None) = producers_before(location, segments, at)? else { continue };
+        let path = dir.join(snapshot_file_name(segments[at].base()));
+        let written = state_file::read(storage, &path).and_then(|found| match found {
+            Some(bytes) => state_file::replace(storage, &path, &bytes),
+            None => producers.take_snapshot(storage, dir).map(|taken| segments[at - 1].note_snapshot(taken)),
+        });
+        match written.map_err(StorageError::from) {
+            Err(err) if !err.is_full() => return Err(err.into()),
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// The checksum of the snapshot that was written at `offset`, if it is known.

@@ -171,9 +171,7 @@ pub(super) fn recover(
         i += 1;
     }
     // After a kill, the files of a roll may be only in the page cache.
-    if segments.len() > first + 1 {
-        sync_rolls(location, segments[first + 1..].iter().map(|segment| segment.base()))?;
-    }
+    sync_rolls(location, segments.iter().skip(first + 1).map(|segment| segment.base()))?;
     Ok(Recovered { segments, end, scanned_from, epochs, scanned, damaged })
 }
 

@@ -30,6 +30,7 @@ impl Log {
         let unsynced = {
             let mut appender = self.appender();
             self.check_writable()?;
+            self.sync_rolls_up_to(&appender, before)?;
             if before > self.log_start_offset() {
                 self.log_start.store(before.get(), Ordering::Release);
             }
@@ -83,6 +84,7 @@ impl Log {
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {
                 count -= 1;
             }
+            self.sync_rolls_up_to(&appender, self.segments()[count].base())?;
             (count, self.detach_segments(&mut appender, count))
         };
         self.cut_epochs();

@@ -147,6 +147,10 @@ pub(super) fn sync_rolls(
     bases: impl IntoIterator<Item = Offset>,
 ) -> Result<(), StorageError> {
     let Location { storage, dir, .. } = location;
+    let mut bases = bases.into_iter().peekable();
+    if bases.peek().is_none() {
+        return Ok(());
+    }
     for base in bases {
         let path = dir.join(snapshot_file_name(base));
         match storage.open(&path, OpenMode::ReadWrite).and_then(|file| file.sync_data()) {

@@ -371,13 +371,14 @@ fn power_cuts_in_random_histories_lose_nothing_stable() {
     }
 }
 
-/// Opens a log with write caching, and fills three segments without a sync.
+/// Opens a log with write caching, and fills three segments. Only the first batch is synced.
 fn roll_twice(sim: &SimStorage) -> (LogManager, Arc<Log>) {
     let config = thalweg_log::LogConfig { write_caching: true, ..small() };
     let manager = crate::harness::open(&(Arc::new(sim.clone()) as _), DIR.as_ref(), &config).unwrap();
     let log = open_log(&manager, &config).unwrap();
     if log.log_end_offset() == Offset::ZERO {
         log.append_as_leader(&produced(1_000, 1, stamp(0, 0, 0)), EPOCH, NOW).unwrap();
+        crate::harness::flush(&manager, &log);
         sim.fail_nth(&[OpKind::SyncData, OpKind::SyncDir], 1, FaultError::Io);
         while log.segment_count() < 3 {
             log.append_as_leader(&plain(1_000, 600), EPOCH, NOW).expect("an append syncs nothing");
@@ -408,21 +409,41 @@ fn a_roll_syncs_nothing_and_becomes_stable_with_the_next_sync_or_the_next_start(
     }
 }
 
+/// Whether the log remembers the producer of the first batch of [`roll_twice`].
+fn knows_the_producer(log: &Log) -> bool {
+    log.append_as_leader(&produced(1_000, 1, stamp(0, 0, 0)), EPOCH, NOW).unwrap().duplicate
+}
+
 #[test]
-fn segments_are_deleted_only_after_the_roll_that_closed_them_is_stable() {
-    for (seed, cut) in (0..20).flat_map(|seed| (0..20).map(move |cut| (seed, cut))) {
+fn a_power_cut_while_segments_of_unsynced_rolls_are_deleted_forgets_no_producer() {
+    for (seed, cut) in (0..20).flat_map(|seed| (0..30).map(move |cut| (seed, cut))) {
         let sim = SimStorage::new(seed);
         let (manager, log) = roll_twice(&sim);
         let end = log.log_end_offset();
         log.set_high_watermark(end);
         sim.cut_after_ops(cut);
-        let _ = log.delete_records(end);
+        // The last segment has one record.
+        let _ = log.delete_records(Offset(end.get() - 1));
         drop((manager, log));
         sim.power_cut();
         sim.restart();
-        let names = sim.list(&PathBuf::from(DIR).join("t-0")).unwrap();
-        assert!(names.iter().any(|entry| entry.name.ends_with(".log")), "seed {seed}, cut {cut}");
+        assert!(knows_the_producer(&roll_twice(&sim).1), "seed {seed}, cut {cut}");
     }
+}
+
+#[test]
+fn recovery_replaces_the_snapshots_that_a_power_cut_has_damaged() {
+    let sim = SimStorage::new(1);
+    drop(roll_twice(&sim));
+    for name in snapshots(&sim).keys() {
+        sim.open(&PathBuf::from(DIR).join("t-0").join(name), OpenMode::Truncate).unwrap();
+    }
+    let (manager, log) = roll_twice(&sim);
+    log.set_high_watermark(log.log_end_offset());
+    log.delete_records(log.log_end_offset()).unwrap();
+    assert_eq!(log.segment_count(), 1);
+    drop((manager, log));
+    assert!(knows_the_producer(&roll_twice(&sim).1));
 }
 
 /// The names and lengths of the producers' snapshots.
