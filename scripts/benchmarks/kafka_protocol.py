@@ -98,26 +98,27 @@ def take_turn(settings: Settings, load: Path, side: Side, nodes: int, topic: str
     def franz_go(action: str, number: int, *more: str) -> list[str]:
         return [str(load), side.bootstrap, topic, action, str(number), *more]
 
-    def tool(name: str, flags: str) -> list[str]:
-        flags = f"--bootstrap-server {side.bootstrap} --topic {topic} --num-records {count} {flags}"
+    def tool(name: str, number: int, flags: str) -> list[str]:
+        flags = f"--bootstrap-server {side.bootstrap} --topic {topic} --num-records {number} {flags}"
         return java("1g", f"org.apache.kafka.tools.{name}", *flags.split())
 
     producing = f"--record-size {RECORD_BYTES} --throughput -1 --command-property batch.size=262144 linger.ms=5"
-    # Each case has a pattern for the records per second in its output.
+    # Each case has its number of records, and a pattern for the records per second in its output. The consumers read
+    # what both producers wrote, because a short turn of Java measures mostly the warm-up of its JVM.
     cases = [
-        ("produce, franz-go", franz_go("produce", count), r"(.+)"),
-        ("consume, franz-go", franz_go("consume", count), r"(.+)"),
-        ("consume, Java", tool("ConsumerPerformance", "--timeout 60000"), r", ([\d.]+)$"),
-        ("produce, Java", tool("ProducerPerformance", producing), r"([\d.]+) records/sec.*99th"),
+        ("produce, franz-go", count, franz_go("produce", count), r"(.+)"),
+        ("produce, Java", count, tool("ProducerPerformance", count, producing), r"([\d.]+) records/sec.*99th"),
+        ("consume, franz-go", 2 * count, franz_go("consume", 2 * count), r"(.+)"),
+        ("consume, Java", 2 * count, tool("ConsumerPerformance", 2 * count, "--timeout 60000"), r", ([\d.]+)$"),
     ]
     subprocess.run(franz_go("create", nodes, "file.delete.delay.ms=0", *side.topic_settings), check=True)
-    for case, command, pattern in cases:
+    for case, records, command, pattern in cases:
         # The pages of the earlier cases would otherwise be written during this one.
         os.sync()
         before = side.cpu_seconds()
         output = subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT).strip()
         yield f"{case}: records/s", float(re.findall(pattern, output)[-1])
-        yield f"{case}: server CPU, s/GB", (side.cpu_seconds() - before) / (count * RECORD_BYTES / 1e9)
+        yield f"{case}: server CPU, s/GB", (side.cpu_seconds() - before) / (records * RECORD_BYTES / 1e9)
     os.sync()
     p99 = subprocess.check_output(franz_go("latency", settings.size(3_000, 100)), timeout=servers.WAIT_LIMIT)
     yield "one at a time, 1,000/s: p99, us", float(p99)

@@ -4,6 +4,7 @@ use crate::byte_budget::Charge;
 use crate::caller::Caller;
 use crate::operations::{Answer, Operations};
 use crate::produce::request::MAX_TIMEOUT_MS;
+use crate::read::ahead::ReadAhead;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,13 +21,19 @@ use tokio::time::Instant;
 pub struct Call {
     operations: Arc<Operations>,
     caller: Caller,
+    ahead: Arc<ReadAhead>,
     charges: Mutex<Vec<Charge>>,
 }
 
 impl Call {
     /// A request of `caller`.
-    pub fn new(operations: Arc<Operations>, caller: Caller) -> Call {
-        Call { operations, caller, charges: Mutex::default() }
+    pub fn new(operations: Arc<Operations>, caller: Caller, ahead: Arc<ReadAhead>) -> Call {
+        Call { operations, caller, ahead, charges: Mutex::default() }
+    }
+
+    /// Prepares the next request of the connection. Call this when the response is sent.
+    pub fn read_ahead(&self) {
+        self.operations.read_ahead(&self.ahead);
     }
 
     /// Counts the bytes of the response in place of those of its parts.
@@ -84,7 +91,7 @@ impl thalweg_kafka::Operations for Call {
 
     fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>> {
         Box::pin(async move {
-            let (results, charge) = self.operations.fetch_stored(&self.caller, request).await;
+            let (results, charge) = self.operations.fetch_stored(&self.caller, request, &self.ahead).await;
             self.keep(charge);
             results
         })

@@ -9,6 +9,7 @@ use super::frames::{Frames, SMALL_BYTES};
 use crate::access::Shown;
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::caller::Caller;
+use crate::read::ahead::ReadAhead;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use std::collections::VecDeque;
@@ -71,13 +72,15 @@ pub async fn serve(port: Arc<KafkaPort>, mut accepted: Accepted) {
         return;
     };
     let caller = Caller::client(access, address, None);
+    let ahead = Arc::new(ReadAhead::default());
     let (from, to) = tokio::io::split(&mut accepted.io);
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(&port, to, to_answer);
     tokio::pin!(answering);
     let beginning = async {
         tokio::select! {
-            Err(end) = begin_all(&port, from, &caller, begun, || accepted.handshake.end()) => (end, AFTER_CLOSE),
+            Err(end) = begin_all(&port, from, &caller, &ahead, begun, || accepted.handshake.end()) => (end, AFTER_CLOSE),
+            () = ahead.expire() => (End::Closed, AFTER_CLOSE),
             () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
         }
     };
@@ -101,6 +104,7 @@ async fn begin_all(
     port: &KafkaPort,
     from: impl AsyncRead + Unpin,
     caller: &Caller,
+    ahead: &Arc<ReadAhead>,
     begun: mpsc::Sender<Begun>,
     on_request: impl Fn(),
 ) -> Result<Infallible, End> {
@@ -136,7 +140,7 @@ async fn begin_all(
             return Err(End::Closed);
         }
         let bytes = in_flight.charge(frame.len());
-        let call = Arc::new(Call::new(Arc::clone(&port.operations), caller.clone()));
+        let call = Arc::new(Call::new(Arc::clone(&port.operations), caller.clone(), Arc::clone(ahead)));
         let answer = session.begin(frame, Arc::<Call>::clone(&call))?;
         let mut answered = None;
         if !is_produce {
@@ -217,7 +221,7 @@ impl Unsent {
         }
         self.pieces = pieces;
         timeout(stall_timeout, to.flush()).await.map_err(|_| End::Silent)?.map_err(|_| End::Closed)?;
-        self.held.clear();
+        self.held.drain(..).for_each(|held| held.call.read_ahead());
         Ok(())
     }
 }

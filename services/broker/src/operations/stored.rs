@@ -5,6 +5,7 @@ use crate::acks::{timed_out, wait_for_acks};
 use crate::byte_budget::Charge;
 use crate::caller::Caller;
 use crate::produce::batch;
+use crate::read::ahead::ReadAhead;
 use crate::read::stored;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -54,8 +55,18 @@ impl Operations {
     }
 
     /// Reads batches with their markers. Each partition has its own result. Keep the charge as long as they.
-    pub async fn fetch_stored(&self, caller: &Caller, request: StoredFetch) -> (stored::Results, Charge) {
-        stored::fetch(&self.records.0.local, &caller.access, request).await
+    pub async fn fetch_stored(
+        &self,
+        caller: &Caller,
+        request: StoredFetch,
+        ahead: &ReadAhead,
+    ) -> (stored::Results, Charge) {
+        stored::fetch(&self.records.0.local, &caller.access, request, ahead).await
+    }
+
+    /// Reads what the last [`fetch_stored`](Self::fetch_stored) with `ahead` expects to be asked for next.
+    pub fn read_ahead(&self, ahead: &ReadAhead) {
+        ahead.fill(&self.records.0.local);
     }
 
     /// The newest leader epoch of a partition that is not above `epoch`, and the offset at which it ends.

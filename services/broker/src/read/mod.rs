@@ -1,5 +1,6 @@
 //! Reading: the code that Fetch, FetchStream and Tail share.
 
+pub mod ahead;
 pub mod confirm_leader;
 pub mod credit;
 pub mod decode;

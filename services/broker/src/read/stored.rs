@@ -1,6 +1,7 @@
 //! Reads batches as they are stored, from partitions that this broker leads. Waits until there is enough.
 
 use super::SETTLE_TIMEOUT;
+use super::ahead::{Position, ReadAhead};
 use super::confirm_leader::confirm_leader_by;
 use super::fetch::{MAX_PARTITIONS, MAX_WAIT_MS};
 use crate::access::Access;
@@ -22,7 +23,12 @@ use tokio::time::{Instant, sleep_until};
 pub type Results = Vec<Result<StoredPartition, ApiError>>;
 
 /// Serves one read of a caller with these rights. Keep the charge as long as the results.
-pub async fn fetch(local: &Local, access: &Access, request: StoredFetch) -> (Results, Charge) {
+pub async fn fetch(
+    local: &Local,
+    access: &Access,
+    request: StoredFetch,
+    ahead: &ReadAhead,
+) -> (Results, Charge) {
     let until = Instant::now() + request.max_wait.min(Duration::from_millis(MAX_WAIT_MS.into()));
     let mut entries = Vec::new();
     for topic in &request.topics {
@@ -47,7 +53,7 @@ pub async fn fetch(local: &Local, access: &Access, request: StoredFetch) -> (Res
     }
     let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
     let mut reading =
-        Reading { local, request: &request, max_bytes, is_cut: false, held: local.answers.charge(0) };
+        Reading { local, request: &request, ahead, max_bytes, is_cut: false, held: local.answers.charge(0) };
     entries.iter_mut().flatten().for_each(|entry| reading.read(entry));
     let are_all_readable =
         entries.iter().all(|entry| entry.as_ref().is_ok_and(|entry| entry.error.is_none()));
@@ -62,6 +68,7 @@ pub async fn fetch(local: &Local, access: &Access, request: StoredFetch) -> (Res
     // All checks run at the same time, so they share one call to the controllers.
     let failed = entries.iter_mut().flatten().filter(|entry| entry.error.is_some());
     join_all(Vec::from_iter(failed.map(|entry| entry.confirm_error(local)))).await;
+    reading.plan_next(&entries);
     (entries.into_iter().map(|entry| entry?.result(access)).collect(), reading.held)
 }
 
@@ -118,6 +125,7 @@ impl Entry {
 struct Reading<'a> {
     local: &'a Local,
     request: &'a StoredFetch,
+    ahead: &'a ReadAhead,
     max_bytes: usize,
     /// Whether a limit has kept data out of the answer. Waiting cannot help then.
     is_cut: bool,
@@ -129,6 +137,23 @@ impl Reading<'_> {
     fn is_enough(&self) -> bool {
         let bytes = self.held.bytes();
         bytes >= self.request.min_bytes || (self.is_cut && bytes > 0)
+    }
+
+    fn position(&self, entry: &Entry) -> Position {
+        let (partition, committed_only) = (Arc::clone(&entry.partition), self.request.committed_only);
+        Position { partition, epoch: entry.epoch, offset: entry.next, committed_only }
+    }
+
+    /// Plans to read as much again from the partitions that have more.
+    fn plan_next(&self, entries: &[Result<Entry, ApiError>]) {
+        let mut left = self.max_bytes;
+        let behind = entries.iter().flatten().filter(|entry| entry.is_behind && entry.error.is_none());
+        let planned = behind.filter(|entry| entry.bytes > 0).map(|entry| {
+            let max_bytes = entry.max_bytes.min(left);
+            left -= max_bytes;
+            (self.position(entry), max_bytes)
+        });
+        self.ahead.plan(planned.filter(|(_, max_bytes)| *max_bytes > 0).collect());
     }
 
     /// Reads what a partition has, as far as the limits allow.
@@ -145,13 +170,15 @@ impl Reading<'_> {
                 whole_first: is_first && has_room,
                 checked: usize::from(is_first),
             };
-            let read = read_stored(
-                &entry.partition,
-                entry.next,
-                self.request.committed_only,
-                limits,
-                &mut entry.found,
-            );
+            let ahead = (entry.bytes == 0).then(|| self.ahead.take(&self.position(entry), limits.max_bytes));
+            let committed_only = self.request.committed_only;
+            let read = match ahead.flatten() {
+                Some(ahead) => {
+                    entry.found = ahead.found;
+                    Ok(ahead.read)
+                }
+                None => read_stored(&entry.partition, entry.next, committed_only, limits, &mut entry.found),
+            };
             // Checked after the read, because a follower may cut its log.
             if entry.partition.leading().is_none_or(|role| role.leader_epoch != entry.epoch) {
                 let at = entry.partition.topic_partition();
@@ -163,6 +190,9 @@ impl Reading<'_> {
                 // The reader gets what came before, and the error with its next request.
                 Err(error) => return entry.error = Some(error).filter(|_| entry.bytes == 0),
             };
+            if read.bytes > 0 {
+                entry.partition.traffic().read(read.records, read.bytes);
+            }
             self.held.grow(read.bytes);
             entry.is_complete = read.must_end;
             (entry.next, entry.bytes, entry.is_behind) =

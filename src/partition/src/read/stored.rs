@@ -14,6 +14,8 @@ use thalweg_proto::ApiError;
 pub struct StoredRead {
     /// The bytes of the batches.
     pub bytes: usize,
+    /// The number of their records.
+    pub records: u64,
     /// Where to continue.
     pub next_offset: Offset,
     /// Whether the reader may read more from there.
@@ -22,7 +24,8 @@ pub struct StoredRead {
     pub must_end: bool,
 }
 
-/// Reads batches from `from` on, and adds them to `found`. Blocks for file I/O.
+/// Reads batches from `from` on, and adds them to `found`. Blocks for file I/O. The caller counts them as
+/// traffic if it sends them.
 ///
 /// Errors: as [`read_batches`](super::read_batches).
 pub fn read_stored(
@@ -40,7 +43,7 @@ pub fn read_stored(
     let is_cut = cut_at_lost_marker(&mut read);
     // A later read of this answer would not notice that the marker of such a transaction is missing.
     let ends_in_aborted = read.aborted.iter().any(|aborted| aborted.last_offset >= read.next_offset);
-    let bytes = read.data.len();
+    let (bytes, records) = (read.data.len(), count_records(&read.data));
     if committed_only {
         let listed = found.aborted.get_or_insert_default();
         listed.extend(read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)));
@@ -52,12 +55,12 @@ pub fn read_stored(
     found.last_stable_offset = read.last_stable_offset;
     found.log_start_offset = read.log_start_offset;
     if bytes > 0 {
-        partition.traffic().read(count_records(&read.data), bytes);
         found.batches.push(read.data);
     }
     let end = if committed_only { read.last_stable_offset } else { read.high_watermark };
     Ok(StoredRead {
         bytes,
+        records,
         next_offset: read.next_offset,
         has_more: read.next_offset < end,
         must_end: is_cut || ends_in_aborted,
