@@ -2,7 +2,7 @@
 //! a processor.
 //!
 //! ```text
-//!   produce request ─► wrote()              notes that producers are active
+//!   produce request ─► wrote(topic)         notes that producers are active
 //!   read of old data ─► reserve(bytes)      how long to pause before the next read
 //!   new topics ─► reserve_topics(count)     how long to pause before the answer
 //!   monitor ─► sleeps for half a millisecond, again and again, and sees how late it wakes
@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
+use thalweg_core::metadata::shards::is_reserved;
 
 /// The lowest rate of all bulk reads together, in bytes per second.
 const MIN_RATE: u64 = 64 << 20;
@@ -87,9 +88,11 @@ impl BulkReads {
     }
 
     /// Notes a request of a producer, or batches from a leader: producers with acks=all wait for followers
-    /// too.
-    pub fn wrote(&self) {
-        self.last_write.store(self.now(), Ordering::Relaxed);
+    /// too. Internal topics do not count, or a consumer's commits would slow down its own reads.
+    pub fn wrote(&self, topic: &str) {
+        if !is_reserved(topic) {
+            self.last_write.store(self.now(), Ordering::Relaxed);
+        }
     }
 
     /// How many bytes a reader may read at once, if it wants `most`.

@@ -103,6 +103,34 @@ async fn requests_in_flight_keep_their_order_and_a_repeated_batch_is_stored_once
 }
 
 #[tokio::test]
+async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead() {
+    let (dev, api) = start().await;
+    let mut kafka = connect(&api).await;
+    for n in 0..30 {
+        produce(&mut kafka, "t", batch(&[&vec![n; 300_000]])).await;
+    }
+    let mut read = async |offset: i64, max_bytes: i32| {
+        let mut request = fetch_request("t", 0, offset);
+        request.topics[0].partitions[0].partition_max_bytes = max_bytes;
+        let found = fetch(&mut kafka, &request).await;
+        let records = found.records.unwrap_or_default();
+        (
+            found.error_code,
+            Vec::from_iter(BatchIter::new(&records).map(|batch| batch.unwrap().header.base_offset.get())),
+        )
+    };
+    assert_eq!(read(0, 1 << 20).await, (0, vec![0, 1, 2]));
+    assert_eq!(read(3, 1 << 20).await, (0, vec![3, 4, 5]));
+    assert_eq!(read(6, 700_000).await, (0, vec![6, 7]), "a lower limit");
+    assert_eq!(read(1, 700_000).await, (0, vec![1, 2]), "another offset");
+    assert_eq!(read(3, 1).await, (0, vec![3]));
+    assert_eq!(read(4, 1 << 20).await, (0, vec![4, 5, 6]));
+    dev.cli(&["topic", "delete", "t", "--yes"]).run().ok();
+    api.create_topic("t", 1, &[]).await;
+    assert_eq!(read(7, 1 << 20).await, (1, vec![]), "nothing of the former topic");
+}
+
+#[tokio::test]
 async fn a_fetch_waits_for_records_and_names_what_is_wrong() {
     let (_dev, api) = start().await;
     let mut kafka = connect(&api).await;

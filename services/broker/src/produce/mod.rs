@@ -197,7 +197,7 @@ impl Appender {
         let joined = self.joined;
         let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, span };
         let now = Moment { wall: now, steady: writes.engine.clock.steady() };
-        writes.engine.bulk_reads.wrote();
+        writes.engine.bulk_reads.wrote(partition.topic_partition().topic.as_str());
         append_batch(partition, &role, incoming, now).map_err(|error| {
             if let Some(span) = span {
                 span.refused(&error);

@@ -93,6 +93,9 @@ struct Hint {
 /// caller asks for.
 pub const MAX_READ_BYTES: usize = 64 << 20;
 
+/// From this size on, it is much cheaper to read a batch's header by itself than to read the batch in vain.
+const LARGE_BATCH: usize = 64 << 10;
+
 /// What was read from one segment.
 struct SegmentRead {
     buffer: Option<PooledBuffer>,
@@ -328,6 +331,9 @@ impl Log {
         let file = segment.open_file()?;
         let available = usize::try_from(size.saturating_sub(position)).unwrap_or(usize::MAX);
         let mut want = limits.max_bytes.max(HEADER_LEN).min(available);
+        if (LARGE_BATCH..available).contains(&want) {
+            want = without_cut_batch(&*file, position, want);
+        }
         loop {
             let mut buffer = self.memory.pool.take(want);
             let bytes = &mut buffer.bytes_mut()[..want];
@@ -402,6 +408,23 @@ impl Log {
         };
         hints.entries[slot] = Some(hint);
     }
+}
+
+/// How many of the `most` bytes at `position` are worth reading. Of a large batch that does not fit, only the header
+/// is.
+fn without_cut_batch(file: &dyn LogFile, position: u64, most: usize) -> usize {
+    let (mut end, mut bytes) = (0, [0; HEADER_LEN]);
+    while end + HEADER_LEN <= most
+        && file.read_exact_at(&mut bytes, position + end as u64).is_ok()
+        && let Ok(header) = BatchHeader::parse(&bytes)
+        && header.size() >= LARGE_BATCH
+    {
+        if header.size() > most - end {
+            return end + HEADER_LEN;
+        }
+        end += header.size();
+    }
+    most
 }
 
 /// Whether the batch at `position` begins below `least`. Then the offsets of the batch before it are wrong.

@@ -400,6 +400,9 @@ impl StreamTask {
             let Some((key, epoch)) = self.stream.partition_of(received.news.slot) else { continue };
             let now = Instant::now();
             let partition = &self.followed[&key].partition;
+            if bytes > 0 {
+                self.shared.seams.bulk_reads.wrote(partition.topic_partition().topic.as_str());
+            }
             match apply::apply(partition, epoch, &received, self.shared.seams.clock.steady()) {
                 Ok(took) => {
                     let moves = took.and_then(|took| self.stream.appended(key, took, now));
@@ -429,9 +432,6 @@ impl StreamTask {
             if let Some(end) = &received.news.end {
                 self.ended(key, epoch, received.news.slot, end, now);
             }
-        }
-        if total > 0 {
-            self.shared.seams.bulk_reads.wrote();
         }
         total
     }
