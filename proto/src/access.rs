@@ -5,7 +5,7 @@ use crate::{ApiError, v1};
 use thalweg_core::Timestamp;
 use thalweg_core::access::{
     AccessChange, AccessRule, Login, Operation, PasswordHash, PatternType, Principal, Quota, ResourceType,
-    RoleMember, Token, TokenId, User,
+    RoleMember, ScramChange, ScramKeys, ScramMechanism, Token, TokenId, User,
 };
 
 /// The domain's value of an operation. `None` if it is unknown or not set.
@@ -22,6 +22,8 @@ pub fn operation(operation: i32) -> Option<Operation> {
         v1::AccessOperation::DescribeConfigs => Operation::DescribeConfigs,
         v1::AccessOperation::AlterConfigs => Operation::AlterConfigs,
         v1::AccessOperation::Operate => Operation::Operate,
+        v1::AccessOperation::IdempotentWrite => Operation::IdempotentWrite,
+        v1::AccessOperation::ClusterAction => Operation::ClusterAction,
     })
 }
 
@@ -38,6 +40,8 @@ pub const fn operation_to_proto(operation: Operation) -> v1::AccessOperation {
         Operation::DescribeConfigs => v1::AccessOperation::DescribeConfigs,
         Operation::AlterConfigs => v1::AccessOperation::AlterConfigs,
         Operation::Operate => v1::AccessOperation::Operate,
+        Operation::IdempotentWrite => v1::AccessOperation::IdempotentWrite,
+        Operation::ClusterAction => v1::AccessOperation::ClusterAction,
     }
 }
 
@@ -106,6 +110,34 @@ pub fn user_to_proto(user: &User, login_count: u32) -> v1::UserDescription {
         principal: user.principal.to_string(),
         password_set_at_ms: user.changed.as_millis(),
         login_count,
+        scram: user.scram.iter().map(describe_scram).collect(),
+    }
+}
+
+fn describe_scram(keys: &ScramKeys) -> v1::ScramDescription {
+    v1::ScramDescription { mechanism: keys.mechanism.as_str().to_owned(), iterations: keys.iterations }
+}
+
+fn scram_to_proto(keys: &ScramKeys) -> internal::ScramKeys {
+    let ScramKeys { salt, stored_key, server_key, .. } = keys.clone();
+    internal::ScramKeys { description: Some(describe_scram(keys)), salt, stored_key, server_key }
+}
+
+fn mechanism(name: &str) -> Result<ScramMechanism, ApiError> {
+    ScramMechanism::named(name).ok_or_else(|| ApiError::invalid("mechanism", "not known to this version"))
+}
+
+impl TryFrom<internal::ScramKeys> for ScramKeys {
+    type Error = ApiError;
+
+    fn try_from(keys: internal::ScramKeys) -> Result<ScramKeys, ApiError> {
+        let internal::ScramKeys { description, salt, stored_key, server_key } = keys;
+        let v1::ScramDescription { mechanism: name, iterations } = description.unwrap_or_default();
+        // Copies, because the bytes may be a small part of a large buffer.
+        let [salt, stored_key, server_key] =
+            [salt, stored_key, server_key].map(|bytes| bytes.to_vec().into());
+        let keys = ScramKeys { mechanism: mechanism(&name)?, iterations, salt, stored_key, server_key };
+        keys.mistake().map_or(Ok(keys), |mistake| Err(ApiError::invalid("scram", mistake)))
     }
 }
 
@@ -117,8 +149,9 @@ fn password_to_proto(user: &User) -> internal::HashedPassword {
     internal::HashedPassword {
         principal: user.principal.to_string(),
         set_at_ms: user.changed.as_millis(),
-        salt: user.password.salt.to_vec().into(),
-        hash: user.password.hash.to_vec().into(),
+        salt: user.password.as_ref().map(|password| password.salt.to_vec().into()).unwrap_or_default(),
+        hash: user.password.as_ref().map(|password| password.hash.to_vec().into()).unwrap_or_default(),
+        scram: user.scram.iter().map(scram_to_proto).collect(),
     }
 }
 
@@ -136,6 +169,12 @@ pub fn change_to_proto(change: &AccessChange) -> internal::AccessChange {
         AccessChange::AddUser(user) => Change::AddUser(password_to_proto(user)),
         AccessChange::SetPassword(user) => Change::SetPassword(password_to_proto(user)),
         AccessChange::RemoveUser(principal) => Change::RemoveUser(principal.to_string()),
+        AccessChange::SetScram(change) => Change::SetScram(internal::ScramChange {
+            principal: change.principal.to_string(),
+            mechanism: change.mechanism.as_str().to_owned(),
+            keys: change.keys.as_ref().map(scram_to_proto),
+            set_at_ms: change.changed.as_millis(),
+        }),
         AccessChange::AddLogin(login) => Change::AddLogin(internal::LoginToken {
             token: Some(hashed(&login.token)),
             salt: login.salt.to_vec().into(),
@@ -231,9 +270,16 @@ impl TryFrom<internal::HashedPassword> for User {
     type Error = ApiError;
 
     fn try_from(user: internal::HashedPassword) -> Result<User, ApiError> {
+        let password = match user.hash.is_empty() && !user.scram.is_empty() {
+            true => None,
+            false => {
+                Some(PasswordHash { salt: array(&user.salt, "salt")?, hash: array(&user.hash, "hash")? })
+            }
+        };
         Ok(User {
             principal: principal(&user.principal, "principal")?,
-            password: PasswordHash { salt: array(&user.salt, "salt")?, hash: array(&user.hash, "hash")? },
+            password,
+            scram: user.scram.into_iter().map(ScramKeys::try_from).collect::<Result<_, _>>()?,
             changed: Timestamp(user.set_at_ms),
         })
     }
@@ -275,6 +321,12 @@ impl TryFrom<internal::AccessChange> for AccessChange {
             Change::AddUser(user) => AccessChange::AddUser(user.try_into()?),
             Change::SetPassword(user) => AccessChange::SetPassword(user.try_into()?),
             Change::RemoveUser(name) => AccessChange::RemoveUser(principal(&name, "principal")?),
+            Change::SetScram(change) => AccessChange::SetScram(ScramChange {
+                principal: principal(&change.principal, "principal")?,
+                mechanism: mechanism(&change.mechanism)?,
+                keys: change.keys.map(ScramKeys::try_from).transpose()?,
+                changed: Timestamp(change.set_at_ms),
+            }),
             Change::AddLogin(login) => AccessChange::AddLogin(login.try_into()?),
         })
     }
@@ -289,7 +341,7 @@ mod tests {
         let role = Principal::role("ops").unwrap();
         let user = Principal::user("a").unwrap();
         assert_eq!(operation(v1::AccessOperation::Operate.into()), Some(Operation::Operate));
-        let of_topics = Operation::EACH.into_iter().filter(|operation| *operation != Operation::Operate);
+        let of_topics = Operation::EACH.into_iter().filter(|operation| !operation.is_for_cluster());
         let rules = of_topics.flat_map(|operation| {
             let kinds = [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId];
             let patterns = [PatternType::Literal, PatternType::Prefixed];
@@ -315,8 +367,13 @@ mod tests {
             created: Timestamp(1),
             expires: Some(Timestamp(2)),
         };
-        let password = PasswordHash { salt: [4; 16], hash: [5; 32] };
-        let person = User { principal: token.principal.clone(), password, changed: Timestamp(3) };
+        let password = Some(PasswordHash { salt: [4; 16], hash: [5; 32] });
+        let (mechanism, changed) = (ScramMechanism::Sha256, Timestamp(3));
+        let [salt, stored_key, server_key] = [6, 7, 8].map(|byte| vec![byte; 32].into());
+        let keys = ScramKeys { mechanism, iterations: 4_096, salt, stored_key, server_key };
+        let person =
+            User { principal: token.principal.clone(), password, scram: vec![keys.clone()], changed };
+        let scram = ScramChange { principal: token.principal.clone(), mechanism, keys: Some(keys), changed };
         let mut changes: Vec<_> = rules.clone().map(AccessChange::AddRule).collect();
         changes.extend(rules.map(AccessChange::RemoveRule));
         changes.extend([
@@ -325,6 +382,9 @@ mod tests {
             AccessChange::RemoveToken(token.id.clone()),
             AccessChange::AddToken(token.clone()),
             AccessChange::AddUser(person.clone()),
+            AccessChange::AddUser(User { password: None, ..person.clone() }),
+            AccessChange::SetScram(ScramChange { keys: None, ..scram.clone() }),
+            AccessChange::SetScram(scram),
             AccessChange::RemoveUser(person.principal.clone()),
             AccessChange::SetPassword(person),
             AccessChange::AddLogin(Login { token, salt: [4; 16] }),

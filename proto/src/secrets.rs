@@ -26,6 +26,7 @@ without_fields! {
     v1::LoginRequest,
     v1::LoginResponse,
     internal::HashedPassword,
+    internal::ScramKeys,
 }
 
 #[cfg(test)]

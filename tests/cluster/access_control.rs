@@ -6,6 +6,8 @@ mod authority;
 mod certificates;
 mod connections;
 mod frames;
+mod kafka_logins;
+mod kafka_rights;
 mod names;
 mod oidc;
 mod owners;
@@ -22,6 +24,8 @@ use crate::harness::{Certificates, Cli, Dev, Output, RunningCommand, eventually}
 use serde_json::Value;
 use std::time::Duration;
 use tempfile::TempDir;
+use thalweg_proto::v1::MetadataRequest;
+use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 
 const ADMIN_TOKEN: &str = "marked-secret-of-the-administrator";
 const PASSWORD: &str = "marked-password-of-alice";
@@ -83,6 +87,23 @@ impl Secured {
     /// Runs a command of the administrator.
     fn admin(&self, args: &[&str]) -> Output {
         self.by("admin", args).run().ok()
+    }
+
+    /// A connection to the port for Kafka's protocol, before its login.
+    async fn kafka(&self) -> crate::kafka::Kafka {
+        let channel = tonic::transport::Channel::from_shared(format!("http://{}", self.dev.addr())).unwrap();
+        let mut cluster = ClusterServiceClient::new(channel.connect().await.unwrap());
+        let metadata =
+            cluster.metadata(with_token(ADMIN_TOKEN, MetadataRequest::default())).await.unwrap().into_inner();
+        let stream = tokio::net::TcpStream::connect(&metadata.brokers[0].kafka_endpoints[0]).await.unwrap();
+        crate::kafka::Kafka::new(stream)
+    }
+
+    /// The same after a login with a token or a password.
+    async fn kafka_as(&self, user: &str, secret: &str) -> crate::kafka::Kafka {
+        let mut kafka = self.kafka().await;
+        assert_eq!(kafka.log_in(user, secret).await.unwrap(), 0);
+        kafka
     }
 
     /// The id of the only token of a user.

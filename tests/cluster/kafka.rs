@@ -4,6 +4,7 @@
 mod bad_input;
 mod groups;
 mod records;
+mod transactions;
 mod versions;
 
 use crate::harness::{Api, Dev};
@@ -11,7 +12,7 @@ use thalweg_proto::v1;
 use thalweg_tests::kafka::KafkaConnection;
 use tokio::net::TcpStream;
 
-type Kafka = KafkaConnection<TcpStream>;
+pub type Kafka = KafkaConnection<TcpStream>;
 
 /// Starts a cluster with the topic `t`, which has one partition.
 async fn start() -> (Dev, Api) {

@@ -4,7 +4,7 @@ mod bad_input;
 mod failover;
 mod full_disk;
 mod kills;
-mod lost_outcomes;
+pub mod lost_outcomes;
 mod observed;
 mod quick;
 mod takeover;

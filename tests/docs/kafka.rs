@@ -10,7 +10,8 @@ const HEAD: &str = "| API | key | versions | largest request |\n|---|---|---|---
 fn the_reference_lists_the_apis_of_kafka_that_are_served() {
     let mut table = HEAD.to_owned();
     for api in APIS {
-        let (first, last, mib) = (api.versions.start(), api.versions.end(), api.max_bytes >> 20);
+        let (first, last, mib) =
+            (api.versions.start(), api.versions.end(), api.max_bytes as f64 / f64::from(1 << 20));
         writeln!(table, "| {} | {} | {first} to {last} | {mib} MiB |", api.name(), api.key).unwrap();
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/from-kafka.md");

@@ -69,7 +69,7 @@ pub struct Plan {
     pub groups: bool,
     /// Whether there are coordinators and transactions.
     pub transactions: bool,
-    /// Whether there are clients with Kafka's protocol. Access control is off then.
+    /// Whether there are clients with Kafka's protocol.
     pub kafka: bool,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,

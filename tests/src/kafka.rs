@@ -1,7 +1,10 @@
 //! A client for Kafka's protocol that sends single requests, for tests that choose each field and version.
 
 use bytes::{Bytes, BytesMut};
-use kafka_wire::{KafkaMessage, OutboundFrameLimits, RequestResponsePair, encode_request};
+use kafka_wire::{
+    KafkaMessage, OutboundFrameLimits, RequestResponsePair, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, encode_request,
+};
 use kafka_wire_core::{ApiVersion, DecodeLimits, Decoder, KafkaDecode, KafkaEncode};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -72,6 +75,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KafkaConnection<S> {
     {
         self.send(version, request).await?;
         self.receive::<R>(version).await
+    }
+
+    /// Begins SASL with a mechanism, and sends its first message.
+    pub async fn begin_sasl(
+        &mut self,
+        mechanism: &str,
+        message: &str,
+    ) -> io::Result<SaslAuthenticateResponse> {
+        let answer =
+            self.call(1, &kafka_message!(SaslHandshakeRequest { mechanism: mechanism.into() })).await?;
+        if answer.error_code != 0 {
+            return Ok(kafka_message!(SaslAuthenticateResponse { error_code: answer.error_code }));
+        }
+        self.continue_sasl(message).await
+    }
+
+    /// Sends a message of SASL.
+    pub async fn continue_sasl(&mut self, message: &str) -> io::Result<SaslAuthenticateResponse> {
+        self.call(2, &kafka_message!(SaslAuthenticateRequest { auth_bytes: message.to_owned().into() })).await
+    }
+
+    /// Logs in with PLAIN. Returns the error code.
+    pub async fn log_in(&mut self, user: &str, password: &str) -> io::Result<i16> {
+        Ok(self.begin_sasl("PLAIN", &format!("\0{user}\0{password}")).await?.error_code)
     }
 }
 
@@ -154,4 +181,89 @@ pub fn heartbeat_request((group, member, generation): (&str, &str, i32)) -> kafk
         member_id: member.into(),
         generation_id: generation
     })
+}
+
+/// A transactional id with its producer id and epoch.
+pub type Transactional<'a> = (&'a str, i64, i16);
+
+/// An InitProducerId with a transactional id.
+pub fn init_request(transactional_id: &str, timeout_ms: i32) -> kafka_wire::InitProducerIdRequest {
+    kafka_message!(kafka_wire::InitProducerIdRequest {
+        transactional_id: Some(transactional_id.into()),
+        transaction_timeout_ms: timeout_ms
+    })
+}
+
+/// An AddPartitionsToTxn for one partition.
+pub fn add_partition_request(
+    (id, producer, epoch): Transactional<'_>,
+    topic: &str,
+    partition: i32,
+) -> kafka_wire::AddPartitionsToTxnRequest {
+    use kafka_wire::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+    kafka_message!(kafka_wire::AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: id.into(),
+        v3_and_below_producer_id: producer,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: vec![kafka_message!(AddPartitionsToTxnTopic {
+            name: topic.into(),
+            partitions: vec![partition]
+        })],
+    })
+}
+
+/// An AddOffsetsToTxn.
+pub fn add_group_request(
+    (id, producer, epoch): Transactional<'_>,
+    group: &str,
+) -> kafka_wire::AddOffsetsToTxnRequest {
+    kafka_message!(kafka_wire::AddOffsetsToTxnRequest {
+        transactional_id: id.into(),
+        producer_id: producer,
+        producer_epoch: epoch,
+        group_id: group.into(),
+    })
+}
+
+/// A TxnOffsetCommit for one partition, of a client that is not a member of the group.
+pub fn commit_in_transaction_request(
+    (id, producer, epoch): Transactional<'_>,
+    group: &str,
+    (topic, partition): (&str, i32),
+    offset: i64,
+) -> kafka_wire::TxnOffsetCommitRequest {
+    use kafka_wire::txn_offset_commit_request::{
+        TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+    };
+    let offset = kafka_message!(TxnOffsetCommitRequestPartition {
+        partition_index: partition,
+        committed_offset: offset
+    });
+    kafka_message!(kafka_wire::TxnOffsetCommitRequest {
+        transactional_id: id.into(),
+        producer_id: producer,
+        producer_epoch: epoch,
+        group_id: group.into(),
+        topics: vec![kafka_message!(TxnOffsetCommitRequestTopic {
+            name: topic.into(),
+            partitions: vec![offset]
+        })],
+    })
+}
+
+/// An EndTxn.
+pub fn end_request((id, producer, epoch): Transactional<'_>, commits: bool) -> kafka_wire::EndTxnRequest {
+    kafka_message!(kafka_wire::EndTxnRequest {
+        transactional_id: id.into(),
+        producer_id: producer,
+        producer_epoch: epoch,
+        committed: commits,
+    })
+}
+
+/// The error codes other than 0 anywhere in a response, in their order.
+pub fn codes(response: &impl std::fmt::Debug) -> Vec<i16> {
+    let text = format!("{response:?}");
+    let code = |after: &str| after.split([',', ' ']).next().unwrap().parse().unwrap();
+    text.split("error_code: ").skip(1).map(code).filter(|code| *code != 0).collect()
 }

@@ -44,6 +44,7 @@ const WITH_SECRETS: &[&str] = &[
     "thalweg.v1.LoginRequest",
     "thalweg.v1.LoginResponse",
     "thalweg.internal.v1.HashedPassword",
+    "thalweg.internal.v1.ScramKeys",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -713,16 +713,19 @@ pub struct ChangeAccessRequest {
     pub changes: ::prost::alloc::vec::Vec<AccessChange>,
 }
 /// One change.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessChange {
     /// The change.
-    #[prost(oneof = "access_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(
+        oneof = "access_change::Change",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+    )]
     pub change: ::core::option::Option<access_change::Change>,
 }
 /// Nested message and enum types in `AccessChange`.
 pub mod access_change {
     /// The change.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
         /// Adds a rule, if it does not exist.
         #[prost(message, tag = "1")]
@@ -757,10 +760,13 @@ pub mod access_change {
         /// Adds the token of a user who has logged in.
         #[prost(message, tag = "11")]
         AddLogin(super::LoginToken),
+        /// Sets or removes a user's keys for one mechanism of SCRAM.
+        #[prost(message, tag = "12")]
+        SetScram(super::ScramChange),
     }
 }
 /// The password of a user as the cluster stores it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct HashedPassword {
     /// The user: `user:NAME`.
@@ -772,9 +778,45 @@ pub struct HashedPassword {
     /// The salt: 16 random bytes.
     #[prost(bytes = "bytes", tag = "3")]
     pub salt: ::prost::bytes::Bytes,
-    /// The Argon2id hash of the password: 32 bytes.
+    /// The Argon2id hash of the password: 32 bytes. Empty, like the salt, if only keys for SCRAM are known.
     #[prost(bytes = "bytes", tag = "4")]
     pub hash: ::prost::bytes::Bytes,
+    /// The keys for SCRAM.
+    #[prost(message, repeated, tag = "5")]
+    pub scram: ::prost::alloc::vec::Vec<ScramKeys>,
+}
+/// What the cluster stores of a password for one mechanism of SCRAM (RFC 5802).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ScramKeys {
+    /// The mechanism and its iterations.
+    #[prost(message, optional, tag = "1")]
+    pub description: ::core::option::Option<super::super::v1::ScramDescription>,
+    /// The salt.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub salt: ::prost::bytes::Bytes,
+    /// StoredKey.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub stored_key: ::prost::bytes::Bytes,
+    /// ServerKey.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub server_key: ::prost::bytes::Bytes,
+}
+/// A change of a user's keys for one mechanism of SCRAM.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramChange {
+    /// The user: `user:NAME`.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The mechanism.
+    #[prost(string, tag = "2")]
+    pub mechanism: ::prost::alloc::string::String,
+    /// The new keys. Absent: the keys are removed.
+    #[prost(message, optional, tag = "3")]
+    pub keys: ::core::option::Option<ScramKeys>,
+    /// When the change was made, in milliseconds since 1970.
+    #[prost(int64, tag = "4")]
+    pub set_at_ms: i64,
 }
 /// The token of a user who has logged in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2508,12 +2550,17 @@ pub struct TransactionMarker {
     /// Whether the transaction is committed. Otherwise it is aborted.
     #[prost(bool, tag = "3")]
     pub commit: bool,
-    /// The epoch of the coordinator. A partition refuses an older one than it knows of this producer id.
+    /// The epoch of the coordinator, or the marker's number if that is higher. A partition refuses a lower value than it
+    /// knows of this producer id.
     #[prost(int32, tag = "4")]
     pub coordinator_epoch: i32,
     /// The partitions to tell. Their topic ids are not used.
     #[prost(message, repeated, tag = "5")]
     pub topics: ::prost::alloc::vec::Vec<super::super::v1::TopicPartitions>,
+    /// Whether the producer's next transaction has the same epoch. `producer_epoch` is then that of the transaction, and
+    /// `coordinator_epoch` is higher than in all earlier markers.
+    #[prost(bool, tag = "6")]
+    pub keeps_epoch: bool,
 }
 /// The results.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2559,6 +2606,10 @@ pub struct JoinTransaction {
     /// deleted only if newer metadata does not have it.
     #[prost(uint64, tag = "5")]
     pub metadata_version: u64,
+    /// Adds nothing, and fails with INVALID_TRANSACTION_STATE unless the partitions are part of the open transaction.
+    /// It may name no partition.
+    #[prost(bool, tag = "6")]
+    pub only_verifies: bool,
 }
 /// The partitions are part of the transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2567,6 +2618,10 @@ pub struct JoinTransactionReply {
     /// leader writes it before the first record of this transaction. Its topics are empty.
     #[prost(message, optional, tag = "1")]
     pub previous: ::core::option::Option<TransactionMarker>,
+    /// No earlier marker of the producer has a higher `coordinator_epoch`. If this transaction ends without a new
+    /// epoch, its marker has.
+    #[prost(int32, tag = "2")]
+    pub last_marker: i32,
 }
 /// Ends a transaction. The answer is a thalweg.v1.EndTransactionResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2581,6 +2636,10 @@ pub struct EndTransaction {
     /// Set if the sender leads partitions of the transaction.
     #[prost(message, optional, tag = "3")]
     pub leader_markers: ::core::option::Option<LeaderMarkers>,
+    /// Set if the producer keeps its epoch: `last_marker` of a JoinTransactionReply about the open transaction, or -1
+    /// if none was open. So a late copy of the call does not end the next transaction.
+    #[prost(int32, optional, tag = "4")]
+    pub open_after: ::core::option::Option<i32>,
 }
 /// What the leader of a transaction's partitions does about their markers. For a producer whose short
 /// transactions follow each other, the leader writes each marker together with the next records, and the
@@ -2623,6 +2682,10 @@ pub struct CommitTransactionOffsets {
     /// The group and its offsets. Never with a cursor.
     #[prost(message, optional, tag = "3")]
     pub commit: ::core::option::Option<super::super::v1::CommitOffsetsRequest>,
+    /// From the answer to the join, if the transaction may end without a new epoch. Such a producer need not name a
+    /// member of the group.
+    #[prost(int32, optional, tag = "4")]
+    pub last_marker: ::core::option::Option<i32>,
 }
 /// Ends transactions in one shard of __consumer_offsets. Answered when the shard's log has the result.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2656,6 +2719,9 @@ pub struct OpenTransaction {
     /// The producer epoch.
     #[prost(int32, tag = "4")]
     pub producer_epoch: i32,
+    /// The `coordinator_epoch` of the producer's last marker in the partition; 0 or less if it has none.
+    #[prost(int32, tag = "5")]
+    pub last_marker: i32,
 }
 /// Asks one shard of __transaction_state about transactions that have been open for a while. Answered when all
 /// that the answer says is durable.
@@ -2690,6 +2756,10 @@ pub struct FoundOutcome {
     /// The transaction is open, but the partition is not part of it and would get no marker.
     #[prost(bool, tag = "4")]
     pub must_join: bool,
+    /// Set if the transaction has ended in an epoch with several transactions: the `coordinator_epoch` for a marker
+    /// that keeps the epoch.
+    #[prost(int32, optional, tag = "5")]
+    pub marker_number: ::core::option::Option<i32>,
 }
 /// Asks one shard of __consumer_offsets for the transactions that have offsets there.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

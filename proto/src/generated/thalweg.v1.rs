@@ -103,6 +103,10 @@ pub struct CreateUserRequest {
     /// The password: 8 to 1,024 bytes.
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
+    /// Whether Kafka's clients can also log in with SCRAM. The cluster then stores keys from which a weak password is
+    /// much easier to guess than from its hash.
+    #[prost(bool, tag = "3")]
+    pub scram: bool,
 }
 /// The user is created, and has the rights that the access rules give to its principal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -118,7 +122,7 @@ pub struct ListUsersResponse {
     pub users: ::prost::alloc::vec::Vec<UserDescription>,
 }
 /// A user with a password.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UserDescription {
     /// The name: `user:NAME`.
     #[prost(string, tag = "1")]
@@ -129,6 +133,19 @@ pub struct UserDescription {
     /// The number of logins that have not expired.
     #[prost(uint32, tag = "3")]
     pub login_count: u32,
+    /// The mechanisms of SCRAM with which Kafka's clients can log in as the user.
+    #[prost(message, repeated, tag = "4")]
+    pub scram: ::prost::alloc::vec::Vec<ScramDescription>,
+}
+/// A user's keys for one mechanism of SCRAM, without the keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScramDescription {
+    /// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+    #[prost(string, tag = "1")]
+    pub mechanism: ::prost::alloc::string::String,
+    /// How often the password is hashed.
+    #[prost(uint32, tag = "2")]
+    pub iterations: u32,
 }
 /// A new password.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -140,6 +157,9 @@ pub struct SetPasswordRequest {
     /// The new password: 8 to 1,024 bytes.
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
+    /// Whether Kafka's clients can also log in with SCRAM. Absent: as before.
+    #[prost(bool, optional, tag = "3")]
+    pub scram: ::core::option::Option<bool>,
 }
 /// The password is changed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -356,6 +376,10 @@ pub enum AccessOperation {
     AlterConfigs = 9,
     /// Run the cluster: drain brokers, move partitions, elect leaders. Only for the cluster. Included in ALTER.
     Operate = 10,
+    /// Has no effect. Kafka's tools store rules with it. Only for the cluster.
+    IdempotentWrite = 11,
+    /// Has no effect. Kafka's tools store rules with it. Only for the cluster.
+    ClusterAction = 12,
 }
 impl AccessOperation {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -375,6 +399,8 @@ impl AccessOperation {
             Self::DescribeConfigs => "ACCESS_OPERATION_DESCRIBE_CONFIGS",
             Self::AlterConfigs => "ACCESS_OPERATION_ALTER_CONFIGS",
             Self::Operate => "ACCESS_OPERATION_OPERATE",
+            Self::IdempotentWrite => "ACCESS_OPERATION_IDEMPOTENT_WRITE",
+            Self::ClusterAction => "ACCESS_OPERATION_CLUSTER_ACTION",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -391,6 +417,8 @@ impl AccessOperation {
             "ACCESS_OPERATION_DESCRIBE_CONFIGS" => Some(Self::DescribeConfigs),
             "ACCESS_OPERATION_ALTER_CONFIGS" => Some(Self::AlterConfigs),
             "ACCESS_OPERATION_OPERATE" => Some(Self::Operate),
+            "ACCESS_OPERATION_IDEMPOTENT_WRITE" => Some(Self::IdempotentWrite),
+            "ACCESS_OPERATION_CLUSTER_ACTION" => Some(Self::ClusterAction),
             _ => None,
         }
     }

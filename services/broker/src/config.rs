@@ -76,6 +76,17 @@ pub struct KafkaConfig {
     pub advertise: Option<String>,
     /// Whether a topic is created when a client asks for it and allows that.
     pub auto_create_topics: bool,
+    /// A second port, for clients in another network: its address, and the `host:port` that they are told to
+    /// connect to. Clients learn the addresses of the kind of port that they have called.
+    pub external: Option<(SocketAddr, String)>,
+}
+
+impl KafkaConfig {
+    /// The address of each port, with the one to advertise if that is set.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (SocketAddr, Option<&String>)> {
+        let external = self.external.iter().map(|(listen, advertise)| (*listen, Some(advertise)));
+        [(self.listen, self.advertise.as_ref())].into_iter().chain(external)
+    }
 }
 
 impl BrokerConfig {
@@ -84,7 +95,7 @@ impl BrokerConfig {
     pub fn security_warnings(&self) -> Vec<&'static str> {
         let mut ports = [self.listen, self.internal_listen]
             .into_iter()
-            .chain(self.kafka.as_ref().map(|kafka| kafka.listen));
+            .chain(self.kafka.iter().flat_map(KafkaConfig::ports).map(|(listen, _)| listen));
         if ports.all(|port| port.ip().is_loopback()) {
             return Vec::new();
         }
@@ -144,16 +155,14 @@ impl BrokerConfig {
         if let Some(bad) = self.internal_advertise.iter().find(|address| !HostPort::is_valid(address)) {
             return wrong("internal_advertise", format!("{bad:?} is not host:port"));
         }
-        if let Some(bad) =
-            self.kafka.iter().flat_map(|kafka| &kafka.advertise).find(|address| !HostPort::is_valid(address))
+        if let Some(bad) = self
+            .kafka
+            .iter()
+            .flat_map(KafkaConfig::ports)
+            .filter_map(|(_, advertise)| advertise)
+            .find(|address| !HostPort::is_valid(address))
         {
             return wrong("kafka.advertise", format!("{bad:?} is not host:port"));
-        }
-        if self.kafka.is_some() && self.access.mode != AccessMode::Off {
-            return wrong(
-                "kafka",
-                "Kafka's protocol has no authentication yet, so it needs access control to be off".to_owned(),
-            );
         }
         if self.data_dirs.is_empty() {
             return wrong("data_dirs", "name at least one folder".to_owned());

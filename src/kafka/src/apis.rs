@@ -1,36 +1,53 @@
 //! The APIs that are served, with their versions and limits.
 
 use crate::frame::{Header, ProtocolError, Response};
-use crate::session::Call;
-use crate::{cluster, codes, fetch, groups, offsets, produce, topics};
+use crate::session::{Call, Settings};
+use crate::{access, cluster, codes, fetch, groups, offsets, produce, topics, transactions};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use kafka_wire::api_versions_response::ApiVersion as Announced;
+use kafka_wire::api_versions_response::{ApiVersion as Announced, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_wire::{self as wire, KafkaMessage, KafkaRequest};
 use kafka_wire_core::{ApiVersion, Decoder, KafkaDecode, VersionRange};
 use std::ops::RangeInclusive;
 
 /// The key of Produce.
 pub(crate) const PRODUCE: i16 = 0;
-/// The key of OffsetCommit.
-pub(crate) const OFFSET_COMMIT: i16 = 8;
-/// The key of JoinGroup.
-pub(crate) const JOIN_GROUP: i16 = 11;
+/// The key of SaslHandshake.
+pub(crate) const SASL_HANDSHAKE: i16 = 17;
 /// The key of ApiVersions.
 pub(crate) const API_VERSIONS: i16 = 18;
 
 /// The largest request of any API, in bytes. It is Kafka's `socket.request.max.bytes`.
 pub(crate) const MAX_PRODUCE_BYTES: usize = 100 << 20;
+/// The largest request before the login, in bytes.
+pub(crate) const MAX_GREETING_BYTES: usize = 512 << 10;
 const MIB: usize = 1 << 20;
 /// The most entries in a list of a request. An entry of one byte can take a hundred in memory.
 const ENTRIES: usize = 10_000;
+
+/// How the requests of an API are admitted, and which quota they use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Allowed before the login. Uses no quota.
+    Greeting,
+    /// A write. Uses the quota of sent bytes.
+    Produce,
+    /// A read. Uses the quota of received bytes.
+    Fetch,
+    /// A call of a group's member, which could lose its partitions if it had to wait. Uses no quota.
+    Member,
+    /// Any other call. Uses the quota of calls.
+    Call,
+}
 
 /// An API that is served.
 #[derive(Debug)]
 pub struct Api {
     /// The number that stands for it in requests.
     pub key: i16,
+    /// How its requests are admitted.
+    pub kind: Kind,
     /// The versions that are served.
     pub versions: RangeInclusive<i16>,
     /// The largest request, in bytes.
@@ -43,17 +60,32 @@ pub struct Api {
 
 impl Api {
     const fn of<R: KafkaRequest>(
+        kind: Kind,
         versions: RangeInclusive<i16>,
         max_bytes: usize,
         max_elements: usize,
     ) -> Api {
         let (request_name, flexible) = (<R as KafkaMessage>::NAME, R::FLEXIBLE_VERSIONS);
-        Api { key: R::API_KEY.value(), versions, max_bytes, max_elements, request_name, flexible }
+        Api { key: R::API_KEY.value(), kind, versions, max_bytes, max_elements, request_name, flexible }
     }
 
     /// Kafka's name of the API.
     pub fn name(&self) -> &'static str {
         self.request_name.trim_end_matches("Request")
+    }
+
+    /// Whether a request could undo what its client has done on another connection after it has closed this one.
+    pub(crate) fn is_harmful_if_late(&self) -> bool {
+        let harmful = [
+            wire::OffsetCommitRequest::API_KEY,
+            wire::JoinGroupRequest::API_KEY,
+            wire::InitProducerIdRequest::API_KEY,
+            wire::AddPartitionsToTxnRequest::API_KEY,
+            wire::AddOffsetsToTxnRequest::API_KEY,
+            wire::TxnOffsetCommitRequest::API_KEY,
+            wire::EndTxnRequest::API_KEY,
+        ];
+        harmful.iter().any(|key| key.value() == self.key)
     }
 
     /// The API of a request. ApiVersions is found in every version, because its answer names the right ones.
@@ -72,25 +104,29 @@ impl Api {
 pub type Answering = BoxFuture<'static, Result<Response, ProtocolError>>;
 
 /// Defines [`APIS`] and the functions that decode and serve their requests. Each line has the request, its
-/// versions, its limits in bytes and entries, and the function that answers it. Produce and Fetch encode or
-/// decode by themselves.
+/// kind, its versions, its limits in bytes and entries, and the function that answers it. Produce and Fetch encode
+/// or decode by themselves, and the session answers greetings.
 macro_rules! apis {
-    ($($Request:ident, $versions:expr, $bytes:expr, $entries:expr, $serve:path;)+) => {
+    ($($Request:ident, $kind:ident, $versions:expr, $bytes:expr, $entries:expr, $serve:path;)+) => {
         /// All APIs that are served.
         pub static APIS: &[Api] = &[
-            Api::of::<wire::ProduceRequest>(3..=12, MAX_PRODUCE_BYTES, ENTRIES),
-            Api::of::<wire::FetchRequest>(4..=12, MIB, ENTRIES),
-            $(Api::of::<wire::$Request>($versions, $bytes, $entries),)+
+            Api::of::<wire::ProduceRequest>(Kind::Produce, 3..=12, MAX_PRODUCE_BYTES, ENTRIES),
+            Api::of::<wire::FetchRequest>(Kind::Fetch, 4..=12, MIB, ENTRIES),
+            Api::of::<wire::SaslHandshakeRequest>(Kind::Greeting, 0..=1, MAX_GREETING_BYTES, ENTRIES),
+            Api::of::<wire::ApiVersionsRequest>(Kind::Greeting, 0..=5, MAX_GREETING_BYTES, ENTRIES),
+            Api::of::<wire::SaslAuthenticateRequest>(Kind::Greeting, 0..=2, MAX_GREETING_BYTES, ENTRIES),
+            $(Api::of::<wire::$Request>(Kind::$kind, $versions, $bytes, $entries),)+
         ];
 
-        /// Decodes a request other than Produce. The future answers it.
+        /// Decodes a request other than Produce and greetings. The future answers it.
         pub(crate) fn serve(call: Call, body: Decoder) -> Result<Answering, ProtocolError> {
-            if !call.header.is_served() {
-                return Ok(std::future::ready(call.header.respond(&newer_api_versions())).boxed());
-            }
             $(if call.header.api.key == wire::$Request::API_KEY.value() {
                 let request: wire::$Request = decode(&call.header, body)?;
-                return Ok(async move { call.header.respond(&$serve(&call, request).await) }.boxed());
+                return Ok(Box::pin(async move {
+                    let mut response = $serve(&call, request).await;
+                    response.throttle_time_ms = call.operations.throttle_time_ms();
+                    call.header.respond(&response)
+                }));
             })+
             let request = decode(&call.header, body)?;
             Ok(async move { fetch::fetch(&call, request).await }.boxed())
@@ -104,6 +140,9 @@ macro_rules! apis {
             })+
             match header.api.key {
                 PRODUCE => produce::decode(&header, body).map(drop),
+                SASL_HANDSHAKE => decode::<wire::SaslHandshakeRequest>(&header, body).map(drop),
+                API_VERSIONS => decode::<wire::ApiVersionsRequest>(&header, body).map(drop),
+                _ if header.api.kind == Kind::Greeting => decode::<wire::SaslAuthenticateRequest>(&header, body).map(drop),
                 _ => decode::<wire::FetchRequest>(&header, body).map(drop),
             }
         }
@@ -111,37 +150,52 @@ macro_rules! apis {
 }
 
 apis! {
-    ListOffsetsRequest, 1..=7, MIB, ENTRIES, offsets::list;
-    MetadataRequest, 0..=12, MIB, 10 * ENTRIES, cluster::metadata;
-    OffsetCommitRequest, 2..=9, MIB, ENTRIES, groups::commit_offsets;
-    OffsetFetchRequest, 1..=9, MIB, ENTRIES, groups::fetch_offsets;
-    FindCoordinatorRequest, 0..=4, MIB, ENTRIES, cluster::find_coordinator;
-    JoinGroupRequest, 0..=9, 8 * MIB, ENTRIES, groups::join;
-    HeartbeatRequest, 0..=4, MIB, ENTRIES, groups::heartbeat;
-    LeaveGroupRequest, 0..=5, MIB, ENTRIES, groups::leave;
-    SyncGroupRequest, 0..=5, 8 * MIB, ENTRIES, groups::sync;
-    DescribeGroupsRequest, 0..=6, MIB, ENTRIES, groups::describe;
-    ListGroupsRequest, 0..=5, MIB, ENTRIES, groups::list;
-    ApiVersionsRequest, 0..=5, MIB, ENTRIES, api_versions;
-    CreateTopicsRequest, 2..=7, MIB, ENTRIES, topics::create;
-    DeleteTopicsRequest, 1..=6, MIB, ENTRIES, topics::delete;
-    DeleteRecordsRequest, 0..=2, MIB, ENTRIES, offsets::delete_records;
-    InitProducerIdRequest, 0..=5, MIB, ENTRIES, produce::init_producer;
-    OffsetForLeaderEpochRequest, 2..=4, MIB, ENTRIES, offsets::for_leader_epoch;
-    DescribeConfigsRequest, 1..=4, MIB, ENTRIES, topics::describe_configs;
-    AlterConfigsRequest, 0..=2, MIB, ENTRIES, topics::replace_configs;
-    DescribeLogDirsRequest, 1..=4, MIB, ENTRIES, cluster::describe_log_dirs;
-    CreatePartitionsRequest, 0..=3, MIB, ENTRIES, topics::add_partitions;
-    DeleteGroupsRequest, 0..=3, MIB, ENTRIES, groups::delete;
-    IncrementalAlterConfigsRequest, 0..=1, MIB, ENTRIES, topics::alter_configs;
-    OffsetDeleteRequest, 0..=0, MIB, ENTRIES, groups::delete_offsets;
-    DescribeClusterRequest, 0..=2, MIB, ENTRIES, cluster::describe;
-    ConsumerGroupHeartbeatRequest, 0..=1, MIB, ENTRIES, groups::consumer_heartbeat;
-    ConsumerGroupDescribeRequest, 0..=1, MIB, ENTRIES, groups::describe_consumers;
+    ListOffsetsRequest, Call, 1..=7, MIB, ENTRIES, offsets::list;
+    MetadataRequest, Call, 0..=12, MIB, 10 * ENTRIES, cluster::metadata;
+    OffsetCommitRequest, Member, 2..=9, MIB, ENTRIES, groups::commit_offsets;
+    OffsetFetchRequest, Member, 1..=9, MIB, ENTRIES, groups::fetch_offsets;
+    FindCoordinatorRequest, Member, 0..=4, MIB, ENTRIES, cluster::find_coordinator;
+    JoinGroupRequest, Member, 0..=9, 8 * MIB, ENTRIES, groups::join;
+    HeartbeatRequest, Member, 0..=4, MIB, ENTRIES, groups::heartbeat;
+    LeaveGroupRequest, Member, 0..=5, MIB, ENTRIES, groups::leave;
+    SyncGroupRequest, Member, 0..=5, 8 * MIB, ENTRIES, groups::sync;
+    DescribeGroupsRequest, Call, 0..=6, MIB, ENTRIES, groups::describe;
+    ListGroupsRequest, Call, 0..=5, MIB, ENTRIES, groups::list;
+    CreateTopicsRequest, Call, 2..=7, MIB, ENTRIES, topics::create;
+    DeleteTopicsRequest, Call, 1..=6, MIB, ENTRIES, topics::delete;
+    DeleteRecordsRequest, Call, 0..=2, MIB, ENTRIES, offsets::delete_records;
+    InitProducerIdRequest, Call, 0..=5, MIB, ENTRIES, transactions::init_producer;
+    OffsetForLeaderEpochRequest, Call, 2..=4, MIB, ENTRIES, offsets::for_leader_epoch;
+    DescribeConfigsRequest, Call, 1..=4, MIB, ENTRIES, topics::describe_configs;
+    AlterConfigsRequest, Call, 0..=2, MIB, ENTRIES, topics::replace_configs;
+    DescribeLogDirsRequest, Call, 1..=4, MIB, ENTRIES, cluster::describe_log_dirs;
+    CreatePartitionsRequest, Call, 0..=3, MIB, ENTRIES, topics::add_partitions;
+    DeleteGroupsRequest, Call, 0..=3, MIB, ENTRIES, groups::delete;
+    IncrementalAlterConfigsRequest, Call, 0..=1, MIB, ENTRIES, topics::alter_configs;
+    OffsetDeleteRequest, Call, 0..=0, MIB, ENTRIES, groups::delete_offsets;
+    DescribeClusterRequest, Call, 0..=2, MIB, ENTRIES, cluster::describe;
+    ConsumerGroupHeartbeatRequest, Member, 0..=1, MIB, ENTRIES, groups::consumer_heartbeat;
+    ConsumerGroupDescribeRequest, Call, 0..=1, MIB, ENTRIES, groups::describe_consumers;
+
+    AddPartitionsToTxnRequest, Call, 0..=3, MIB, ENTRIES, transactions::add_partitions;
+    AddOffsetsToTxnRequest, Call, 0..=4, MIB, ENTRIES, transactions::add_group;
+    EndTxnRequest, Call, 0..=5, MIB, ENTRIES, transactions::end;
+    TxnOffsetCommitRequest, Call, 0..=5, MIB, ENTRIES, transactions::commit_offsets;
+    DescribeProducersRequest, Call, 0..=0, MIB, ENTRIES, transactions::describe_producers;
+    DescribeTransactionsRequest, Call, 0..=0, MIB, ENTRIES / 10, transactions::describe;
+    ListTransactionsRequest, Call, 0..=1, MIB, ENTRIES, transactions::list;
+
+    DescribeAclsRequest, Call, 1..=3, MIB, ENTRIES, access::describe_acls;
+    CreateAclsRequest, Call, 1..=3, MIB, ENTRIES, access::create_acls;
+    DeleteAclsRequest, Call, 1..=3, MIB, ENTRIES / 10, access::delete_acls;
+    DescribeClientQuotasRequest, Call, 0..=1, MIB, ENTRIES, access::describe_quotas;
+    AlterClientQuotasRequest, Call, 0..=1, MIB, ENTRIES / 10, access::alter_quotas;
+    DescribeUserScramCredentialsRequest, Call, 0..=0, MIB, ENTRIES, access::describe_users;
+    AlterUserScramCredentialsRequest, Call, 0..=0, MIB, ENTRIES / 10, access::alter_users;
 }
 
 /// Decodes a body. Kafka ignores bytes after it, and some clients send such bytes.
-fn decode<R: KafkaDecode>(header: &Header, mut body: Decoder) -> Result<R, ProtocolError> {
+pub(crate) fn decode<R: KafkaDecode>(header: &Header, mut body: Decoder) -> Result<R, ProtocolError> {
     Ok(R::decode(&mut body, ApiVersion::new(header.version))?)
 }
 
@@ -151,18 +205,41 @@ fn announce(api: &Api) -> Announced {
     message!(Announced { api_key: api.key, min_version, max_version: *api.versions.end() })
 }
 
-async fn api_versions(call: &Call, request: wire::ApiVersionsRequest) -> wire::ApiVersionsResponse {
-    // A client can name whom it expects here, because another broker may have got this address.
-    let mut is_another = request.node_id >= 0 && request.node_id != call.settings.me.get();
-    is_another |= request.cluster_id.is_some_and(|id| id.as_str() != &*call.settings.cluster_id.0);
-    if is_another {
-        return message!(wire::ApiVersionsResponse { error_code: codes::REBOOTSTRAP_REQUIRED });
+/// Answers ApiVersions. `has_transactions`: the cluster's feature level allows them.
+pub(crate) fn api_versions(
+    settings: &Settings,
+    has_transactions: bool,
+    header: &Header,
+    body: Decoder,
+) -> Result<Response, ProtocolError> {
+    if !header.is_served() {
+        // The client then asks in a version that is known.
+        let api_keys = vec![announce(header.api)];
+        return header.respond(&message!(wire::ApiVersionsResponse {
+            error_code: codes::UNSUPPORTED_VERSION,
+            api_keys
+        }));
     }
-    message!(wire::ApiVersionsResponse { api_keys: APIS.iter().map(announce).collect() })
-}
-
-/// The answer to a version of ApiVersions that is not known. The client then asks in one that is.
-fn newer_api_versions() -> wire::ApiVersionsResponse {
-    let api_keys = APIS.iter().filter(|api| api.key == API_VERSIONS).map(announce).collect();
-    message!(wire::ApiVersionsResponse { error_code: codes::UNSUPPORTED_VERSION, api_keys })
+    let request: wire::ApiVersionsRequest = decode(header, body)?;
+    // A client can name whom it expects here, because another broker may have got this address.
+    let mut is_another = request.node_id >= 0 && request.node_id != settings.me.get();
+    is_another |= request.cluster_id.is_some_and(|id| id.as_str() != &*settings.cluster_id.0);
+    if is_another {
+        return header
+            .respond(&message!(wire::ApiVersionsResponse { error_code: codes::REBOOTSTRAP_REQUIRED }));
+    }
+    let mut response = message!(wire::ApiVersionsResponse { api_keys: APIS.iter().map(announce).collect() });
+    if has_transactions && header.version >= 3 {
+        // With this feature, clients that know KIP-890 give each transaction its own epoch.
+        let (name, level) = ("transaction.version", 2);
+        response.finalized_features_epoch = 1;
+        response.supported_features =
+            vec![message!(SupportedFeatureKey { name: name.into(), min_version: 1, max_version: level })];
+        response.finalized_features = vec![message!(FinalizedFeatureKey {
+            name: name.into(),
+            min_version_level: level,
+            max_version_level: level
+        })];
+    }
+    header.respond(&response)
 }

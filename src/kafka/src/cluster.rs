@@ -1,5 +1,6 @@
 //! Brokers and where topics are: Metadata, DescribeCluster, FindCoordinator and DescribeLogDirs.
 
+use crate::access::authorized_operations;
 use crate::codes;
 use crate::operations::LogDirectory;
 use crate::session::Call;
@@ -17,6 +18,7 @@ use kafka_wire::{
 };
 use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
@@ -33,14 +35,16 @@ pub(crate) async fn look_up(call: &Call, names: Option<&[String]>) -> Result<v1:
     let ask = |topics: &[String]| call.operations.metadata(v1::MetadataRequest { topics: topics.to_vec() });
     let Some(names) = names else {
         // The operation describes internal topics only if they are named.
-        let (mut all, internal) =
-            (ask(&[]).await?, ask(&[OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(str::to_owned)).await?);
-        all.topics.extend(
-            internal
-                .topics
-                .into_iter()
-                .filter(|result| result.topic.as_ref().is_some_and(|topic| topic.internal)),
-        );
+        let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter();
+        let visible =
+            internal.filter(|topic| call.operations.may(Operation::Describe, Resource::topic(topic)));
+        let visible = Vec::from_iter(visible.map(str::to_owned));
+        let mut all = ask(&[]).await?;
+        if !visible.is_empty() {
+            let results = ask(&visible).await?.topics.into_iter();
+            all.topics
+                .extend(results.filter(|result| result.topic.as_ref().is_some_and(|topic| topic.internal)));
+        }
         return Ok(all);
     };
     // No topic has the empty name, so this asks for the brokers alone.
@@ -58,14 +62,18 @@ pub(crate) fn topic_id(topic: &v1::Topic) -> Uuid {
     topic.topic_id.parse::<TopicId>().map_or(Uuid::ZERO, |id| Uuid::from_bytes(id.0))
 }
 
-/// The brokers that have a port for Kafka's protocol, with its address.
-fn with_address(brokers: &[v1::Broker]) -> impl Iterator<Item = (&v1::Broker, Endpoint)> {
-    brokers.iter().filter_map(|broker| Some((broker, broker.kafka_endpoints.first()?.parse().ok()?)))
+/// The brokers that have a port like the one of this call, with its address.
+fn with_address<'a>(
+    call: &Call,
+    brokers: &'a [v1::Broker],
+) -> impl Iterator<Item = (&'a v1::Broker, Endpoint)> + use<'a> {
+    let port = call.settings.port;
+    brokers.iter().filter_map(move |broker| Some((broker, broker.kafka_endpoints.get(port)?.parse().ok()?)))
 }
 
 /// The brokers that Kafka's clients can use now.
-pub(crate) fn live(brokers: &[v1::Broker]) -> Vec<MetadataResponseBroker> {
-    let live = with_address(brokers).filter(|(broker, _)| !broker.fenced);
+fn live(call: &Call, brokers: &[v1::Broker]) -> Vec<MetadataResponseBroker> {
+    let live = with_address(call, brokers).filter(|(broker, _)| !broker.fenced);
     live.map(|(broker, at)| {
         message!(MetadataResponseBroker {
             node_id: broker.id,
@@ -82,12 +90,9 @@ pub(crate) fn text(value: &str) -> Option<StrBytes> {
     (!value.is_empty()).then(|| value.into())
 }
 
-/// The broker that clients call for a group. Any broker can serve it. This choice spreads the groups, and
+/// The broker that clients call for a group or a transactional id. Any broker can serve it. This choice spreads the groups, and
 /// changes only for those of a broker that comes or goes.
-pub(crate) fn broker_of<'a>(
-    live: &'a [MetadataResponseBroker],
-    group: &str,
-) -> Option<&'a MetadataResponseBroker> {
+fn broker_of<'a>(live: &'a [MetadataResponseBroker], group: &str) -> Option<&'a MetadataResponseBroker> {
     let group = u64::from(crc32c::crc32c(group.as_bytes()));
     live.iter().max_by_key(|broker| {
         // A checksum alone is linear, and would prefer some brokers.
@@ -95,6 +100,24 @@ pub(crate) fn broker_of<'a>(
             (group << 32 | u64::from(broker.node_id.cast_unsigned())).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         (mixed ^ mixed >> 32).wrapping_mul(0xd6e8_feb8_6659_fd93)
     })
+}
+
+/// The groups and transactional ids that this broker is named for. Admin clients ask all brokers and join their
+/// lists, so each lists only these.
+pub(crate) struct OwnShare {
+    live: Vec<MetadataResponseBroker>,
+    me: i32,
+}
+
+impl OwnShare {
+    pub(crate) async fn of(call: &Call) -> OwnShare {
+        let brokers = look_up(call, Some(&[])).await.unwrap_or_default().brokers;
+        OwnShare { live: live(call, &brokers), me: call.settings.me.get() }
+    }
+
+    pub(crate) fn has(&self, id: &str) -> bool {
+        broker_of(&self.live, id).is_none_or(|broker| broker.node_id == self.me)
+    }
 }
 
 pub(crate) async fn metadata(call: &Call, request: MetadataRequest) -> MetadataResponse {
@@ -116,7 +139,7 @@ pub(crate) async fn metadata(call: &Call, request: MetadataRequest) -> MetadataR
     }
     // Without brokers, a client keeps the metadata that it has, and asks again.
     let found = found.unwrap_or_default();
-    let cluster = Cluster { version, live: live(&found.brokers), brokers: &found.brokers };
+    let cluster = Cluster { version, live: live(call, &found.brokers), brokers: &found.brokers };
     let mut topics = Vec::from_iter(found.topics.iter().map(|result| cluster.topic(result)));
     for topic in topics.iter_mut().filter(|topic| topic.error_code == codes::UNKNOWN_TOPIC_OR_PARTITION) {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -125,7 +148,17 @@ pub(crate) async fn metadata(call: &Call, request: MetadataRequest) -> MetadataR
     if !ids.is_empty() {
         topics.extend(by_id(call, &cluster, ids).await);
     }
+    for topic in topics.iter_mut().filter(|topic| topic.error_code == codes::NONE) {
+        let resource = Resource::topic(topic.name.as_deref().unwrap_or_default());
+        topic.topic_authorized_operations =
+            authorized_operations(call, request.include_topic_authorized_operations, resource);
+    }
     message!(MetadataResponse {
+        cluster_authorized_operations: authorized_operations(
+            call,
+            request.include_cluster_authorized_operations,
+            Resource::CLUSTER
+        ),
         cluster_id: text(&call.settings.cluster_id.0),
         controller_id: controller(&cluster.live),
         brokers: cluster.live,
@@ -247,8 +280,8 @@ pub(crate) async fn describe(call: &Call, request: DescribeClusterRequest) -> De
     let found = look_up(call, Some(&[])).await;
     let (error_code, error_message) = codes::of(&found, codes::of_topic);
     let found = found.unwrap_or_default();
-    let listed =
-        with_address(&found.brokers).filter(|(broker, _)| !broker.fenced || request.include_fenced_brokers);
+    let listed = with_address(call, &found.brokers)
+        .filter(|(broker, _)| !broker.fenced || request.include_fenced_brokers);
     let brokers = listed.map(|(broker, at)| {
         message!(DescribeClusterBroker {
             broker_id: broker.id,
@@ -261,8 +294,13 @@ pub(crate) async fn describe(call: &Call, request: DescribeClusterRequest) -> De
     message!(DescribeClusterResponse {
         error_code,
         error_message,
+        cluster_authorized_operations: authorized_operations(
+            call,
+            request.include_cluster_authorized_operations,
+            Resource::CLUSTER
+        ),
         cluster_id: (&*call.settings.cluster_id.0).into(),
-        controller_id: controller(&live(&found.brokers)),
+        controller_id: controller(&live(call, &found.brokers)),
         brokers: brokers.collect(),
     })
 }
@@ -273,18 +311,30 @@ pub(crate) async fn find_coordinator(
 ) -> FindCoordinatorResponse {
     const GROUP: i8 = 0;
     const TRANSACTION: i8 = 1;
-    let live = live(&look_up(call, Some(&[])).await.unwrap_or_default().brokers);
+    let live = live(call, &look_up(call, Some(&[])).await.unwrap_or_default().brokers);
     let find = |key: StrBytes| {
-        let (error_code, why) = match (request.key_type, broker_of(&live, &key)) {
-            (GROUP, Some(broker)) => {
+        let check = |resource, code: fn(&ApiError) -> i16| {
+            codes::of(&call.operations.check(Operation::Describe, resource), code)
+        };
+        let refusal = match request.key_type {
+            GROUP => check(Resource::group(&key), codes::of_group),
+            TRANSACTION if !call.operations.has_transactions() => {
+                (codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, text(codes::NO_TRANSACTIONS))
+            }
+            TRANSACTION => {
+                check(Resource::transactional_id(&key), |error| codes::of_transaction(error, false))
+            }
+            _ => (codes::INVALID_REQUEST, text("only groups and transactional ids have a coordinator")),
+        };
+        let (error_code, error_message) = match (refusal, broker_of(&live, &key)) {
+            ((codes::NONE, _), Some(broker)) => {
                 let MetadataResponseBroker { node_id, host, port, .. } = broker.clone();
                 return message!(Coordinator { key, node_id, host, port, error_message: None });
             }
-            (GROUP, None) => (codes::COORDINATOR_NOT_AVAILABLE, "no broker is active"),
-            (TRANSACTION, _) => (codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::NO_TRANSACTIONS),
-            _ => (codes::INVALID_REQUEST, "only groups have a coordinator"),
+            ((codes::NONE, _), None) => (codes::COORDINATOR_NOT_AVAILABLE, text("no broker is active")),
+            (refusal, _) => refusal,
         };
-        message!(Coordinator { key, node_id: -1, port: -1, error_code, error_message: text(why) })
+        message!(Coordinator { key, node_id: -1, port: -1, error_code, error_message })
     };
     if call.header.version >= 4 {
         return message!(FindCoordinatorResponse {

@@ -31,6 +31,8 @@ pub const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 pub const GROUP_AUTHORIZATION_FAILED: i16 = 30;
 pub const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 pub const INVALID_TIMESTAMP: i16 = 32;
+pub const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
+pub const ILLEGAL_SASL_STATE: i16 = 34;
 pub const UNSUPPORTED_VERSION: i16 = 35;
 pub const TOPIC_ALREADY_EXISTS: i16 = 36;
 pub const INVALID_PARTITIONS: i16 = 37;
@@ -43,8 +45,13 @@ pub const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 pub const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 pub const INVALID_PRODUCER_EPOCH: i16 = 47;
 pub const INVALID_TXN_STATE: i16 = 48;
+pub const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
+pub const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
 pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
+pub const SECURITY_DISABLED: i16 = 54;
+pub const OPERATION_NOT_ATTEMPTED: i16 = 55;
 pub const KAFKA_STORAGE_ERROR: i16 = 56;
+pub const SASL_AUTHENTICATION_FAILED: i16 = 58;
 pub const UNKNOWN_PRODUCER_ID: i16 = 59;
 pub const NON_EMPTY_GROUP: i16 = 68;
 pub const GROUP_ID_NOT_FOUND: i16 = 69;
@@ -59,7 +66,12 @@ pub const GROUP_MAX_SIZE_REACHED: i16 = 81;
 pub const FENCED_INSTANCE_ID: i16 = 82;
 pub const INVALID_RECORD: i16 = 87;
 pub const UNSTABLE_OFFSET_COMMIT: i16 = 88;
+pub const PRODUCER_FENCED: i16 = 90;
+pub const RESOURCE_NOT_FOUND: i16 = 91;
+pub const DUPLICATE_RESOURCE: i16 = 92;
+pub const UNACCEPTABLE_CREDENTIAL: i16 = 93;
 pub const UNKNOWN_TOPIC_ID: i16 = 100;
+pub const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 pub const FENCED_MEMBER_EPOCH: i16 = 110;
 pub const UNRELEASED_INSTANCE_ID: i16 = 111;
 pub const UNSUPPORTED_ASSIGNOR: i16 = 112;
@@ -69,7 +81,8 @@ pub const INVALID_REGULAR_EXPRESSION: i16 = 128;
 pub const REBOOTSTRAP_REQUIRED: i16 = 129;
 
 /// Why a producer with a transactional id is refused. Only the code 53 stops all clients at once.
-pub const NO_TRANSACTIONS: &str = "Thalweg serves transactions only over gRPC; remove transactional.id";
+pub const NO_TRANSACTIONS: &str =
+    "transactions need a newer feature level of the cluster: thalweg cluster features upgrade";
 
 /// The longest message of an error, in bytes.
 const MAX_MESSAGE_BYTES: usize = 2_000;
@@ -87,7 +100,12 @@ pub fn of_produce(error: &ApiError) -> i16 {
         E::InvalidTimestamp => INVALID_TIMESTAMP,
         E::OutOfOrderSequence => OUT_OF_ORDER_SEQUENCE_NUMBER,
         E::DuplicateSequence => DUPLICATE_SEQUENCE_NUMBER,
-        E::InvalidProducerEpoch => INVALID_PRODUCER_EPOCH,
+        E::InvalidProducerEpoch | E::ProducerFenced | E::TransactionTimedOut | E::TransactionAborted => {
+            INVALID_PRODUCER_EPOCH
+        }
+        E::UnknownTransactionalId => INVALID_PRODUCER_ID_MAPPING,
+        // Clients repeat the batch at the same leader.
+        E::ConcurrentTransactions | E::CoordinatorNotAvailable | E::Throttled => NOT_ENOUGH_REPLICAS,
         E::InvalidTransactionState => INVALID_TXN_STATE,
         E::StorageError => KAFKA_STORAGE_ERROR,
         E::UnknownProducerId => UNKNOWN_PRODUCER_ID,
@@ -153,6 +171,33 @@ pub fn of_group(error: &ApiError) -> i16 {
         (E::ShuttingDown, _) => COORDINATOR_NOT_AVAILABLE,
         _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
         _ => COORDINATOR_LOAD_IN_PROGRESS,
+    }
+}
+
+/// The code for a call about a transaction. `knows_fenced`: the version of the request has the code 90.
+pub fn of_transaction(error: &ApiError, knows_fenced: bool) -> i16 {
+    match (error.code, error.field.as_deref().unwrap_or_default()) {
+        (E::ProducerFenced | E::TransactionTimedOut | E::TransactionAborted, _) if knows_fenced => {
+            PRODUCER_FENCED
+        }
+        (E::ProducerFenced | E::TransactionTimedOut | E::TransactionAborted, _) => INVALID_PRODUCER_EPOCH,
+        (E::InvalidTransactionState, _) => INVALID_TXN_STATE,
+        (E::UnknownTransactionalId, _) | (E::InvalidRequest, "producer_id") => INVALID_PRODUCER_ID_MAPPING,
+        (E::PermissionDenied | E::IncompatibleFeatureLevel, _) => TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        (E::InvalidRequest, "transaction_timeout_ms") => INVALID_TRANSACTION_TIMEOUT,
+        (E::InvalidRequest, _) => INVALID_REQUEST,
+        (E::ShuttingDown, _) => COORDINATOR_NOT_AVAILABLE,
+        _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
+        _ => COORDINATOR_LOAD_IN_PROGRESS,
+    }
+}
+
+/// The code for a call that needs a right on the cluster.
+pub fn of_cluster(error: &ApiError) -> i16 {
+    match error.code {
+        E::PermissionDenied => CLUSTER_AUTHORIZATION_FAILED,
+        E::IncompatibleFeatureLevel => INVALID_REQUEST,
+        _ => of_topic(error),
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn known_epoch(epoch: i32) -> Option<i32> {
 pub(crate) async fn fetch(call: &Call, request: FetchRequest) -> Result<Response, ProtocolError> {
     // Every answer has the session id 0, which tells the client that it has no session.
     if request.session_id != 0 {
-        return encode(&call.header, codes::FETCH_SESSION_ID_NOT_FOUND, &[], Vec::new());
+        return encode(&call.header, 0, codes::FETCH_SESSION_ID_NOT_FOUND, &[], Vec::new());
     }
     let bytes = |value: i32| usize::try_from(value).unwrap_or(0);
     let topic = |topic: &FetchTopic| WantedTopic {
@@ -47,20 +47,21 @@ pub(crate) async fn fetch(call: &Call, request: FetchRequest) -> Result<Response
         max_bytes: bytes(request.max_bytes),
         max_wait: millis(request.max_wait_ms),
     });
-    encode(&call.header, codes::NONE, &request.topics, read.await)
+    let results = read.await;
+    encode(&call.header, call.operations.throttle_time_ms(), codes::NONE, &request.topics, results)
 }
 
 /// Encodes a response. It names every partition of the request, or the Java client discards it.
 fn encode(
     header: &Header,
+    throttle_time_ms: i32,
     error_code: i16,
     topics: &[FetchTopic],
     results: Vec<Result<StoredPartition, ApiError>>,
 ) -> Result<Response, ProtocolError> {
     let mut out =
         Writer { to: header.begin_response(), version: header.version, is_flexible: header.is_flexible() };
-    // The throttle time.
-    out.to.open.put_i32(0);
+    out.to.open.put_i32(throttle_time_ms);
     if header.version >= 7 {
         out.to.open.put_i16(error_code);
         // The session id.
@@ -186,12 +187,12 @@ mod tests {
             }),
         ];
         let responses = vec![message!(FetchableTopicResponse { topic: "t".into(), partitions })];
-        let expected = message!(FetchResponse { responses });
+        let expected = message!(FetchResponse { throttle_time_ms: 7, responses });
         for version in 4..=12 {
             let frame = [0, 0, 0, 11, 0, 1, 0, version, 0, 0, 0, 9, 0, 0, 0];
             let (header, _) = Header::decode(Bytes::copy_from_slice(&frame)).unwrap();
             let results = vec![Ok(stored.clone()), Err(ApiError::new(ErrorCode::NotLeader, ""))];
-            let pieces = encode(&header, codes::NONE, &topics, results).unwrap();
+            let pieces = encode(&header, 7, codes::NONE, &topics, results).unwrap();
             assert_eq!(pieces.concat(), header.respond(&expected).unwrap().concat(), "version {version}");
             assert_eq!(pieces[1].as_ptr(), large.as_ptr(), "the records are not copied");
         }

@@ -1,11 +1,11 @@
 //! Frames: the length and the header of requests and responses.
 
-use crate::apis::{Api, JOIN_GROUP, OFFSET_COMMIT, PRODUCE};
+use crate::apis::Api;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_wire_core::{ApiVersion, DecodeError, DecodeLimits, Decoder, EncodeError, KafkaEncode, StrBytes};
 
 /// The bytes of the length before each frame.
-const LEN_BYTES: usize = 4;
+pub(crate) const LEN_BYTES: usize = 4;
 /// The shortest header of a request: key, version, correlation id and the length of the client id.
 const MIN_HEADER_BYTES: usize = 10;
 
@@ -40,6 +40,9 @@ pub enum ProtocolError {
     /// A write without acknowledgement has failed. Only the end of the connection can tell the producer.
     #[error("a write with acks=0 was refused: {0}")]
     RefusedWithoutAcks(String),
+    /// The peer could not log in, or has sent a request before it has.
+    #[error("the login has failed: {0}")]
+    Login(String),
     /// The answer cannot be expressed in the version of the request.
     #[error("an answer cannot be encoded: {0}")]
     Unencodable(String),
@@ -60,6 +63,11 @@ impl From<EncodeError> for ProtocolError {
 /// The size in bytes of the request that begins with `received`, with its length. `None` if more bytes are
 /// needed to tell. A request that cannot be served is refused by its first 8 bytes.
 pub fn frame_len(received: &[u8]) -> Result<Option<usize>, ProtocolError> {
+    Ok(frame_head(received)?.map(|(len, _)| len))
+}
+
+/// Like [`frame_len`], with the request's API.
+pub(crate) fn frame_head(received: &[u8]) -> Result<Option<(usize, &'static Api)>, ProtocolError> {
     let Some((len, mut rest)) = received.split_first_chunk::<LEN_BYTES>() else { return Ok(None) };
     match len {
         b"PRI " => return Err(ProtocolError::OtherProtocol("gRPC or HTTP/2")),
@@ -75,22 +83,7 @@ pub fn frame_len(received: &[u8]) -> Result<Option<usize>, ProtocolError> {
     let max = api.map_or(crate::apis::MAX_PRODUCE_BYTES, |api| api.max_bytes);
     let size = usize::try_from(len).ok().filter(|size| (MIN_HEADER_BYTES..=max).contains(size));
     let size = size.ok_or(ProtocolError::Length { len, max })?;
-    Ok(api.map(|_| LEN_BYTES + size))
-}
-
-/// Whether the request that begins with `received` is a Produce.
-pub fn is_produce(received: &[u8]) -> bool {
-    has_key(received, PRODUCE)
-}
-
-/// Whether the request that begins with `received` could undo what its client has done on another connection
-/// after it has closed this one.
-pub fn is_harmful_if_late(received: &[u8]) -> bool {
-    has_key(received, OFFSET_COMMIT) || has_key(received, JOIN_GROUP)
-}
-
-fn has_key(received: &[u8], key: i16) -> bool {
-    received.get(LEN_BYTES..LEN_BYTES + 2) == Some(&key.to_be_bytes())
+    Ok(api.map(|api| (LEN_BYTES + size, api)))
 }
 
 /// The header of a request.

@@ -1,7 +1,8 @@
 //! Kafka's protocol as a front end of the broker (ADR 41).
 //!
 //! ```text
-//!   first bytes ─► frame_len ─► whole frame ─► Session::begin ─► Operations ─► Response
+//!   first bytes ─► Session::head ─► whole frame ─┬─► Session::greet ─► Authenticator ─► Response
+//!                                                └─► Session::begin ─► Operations ─► Response
 //! ```
 //! This crate has no sockets, clocks or tasks, and no type of the library `kafka-wire` leaves it.
 #![forbid(unsafe_code)]
@@ -18,6 +19,7 @@ macro_rules! message {
     (@value $field:ident, $value:expr) => { $value };
 }
 
+mod access;
 mod apis;
 mod cluster;
 mod codes;
@@ -27,10 +29,13 @@ mod groups;
 mod offsets;
 mod operations;
 mod produce;
+mod sasl;
 mod session;
 mod topics;
+mod transactions;
 
-pub use apis::{APIS, Answering, Api, check_request};
-pub use frame::{ProtocolError, Response, frame_len, is_harmful_if_late, is_produce};
+pub use apis::{APIS, Answering, Api, Kind, check_request};
+pub use frame::{ProtocolError, Response, frame_len};
 pub use operations::{Appended, LogDirectory, Operations, Outcome};
-pub use session::{Session, Settings};
+pub use sasl::{Authenticator, LoggedIn, Proof, check_sasl};
+pub use session::{Greeted, Head, Session, Settings};

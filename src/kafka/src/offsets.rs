@@ -12,12 +12,45 @@ use kafka_wire::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use std::collections::HashMap;
+use thalweg_core::access::Operation;
 use thalweg_core::{ErrorCode, LeaderEpoch, TopicName};
 use thalweg_proto::{ApiError, v1};
 
-/// Whether a partition can exist. The operations refuse a whole request that names another one.
-pub(crate) fn is_possible(topic: &str, partition: i32) -> bool {
-    partition >= 0 && TopicName::new(topic).is_ok()
+/// Which of a request's partitions an operation may get. It would refuse the whole request for one that cannot exist,
+/// or for which the caller lacks the right.
+pub(crate) struct Admitted<'a> {
+    /// The code of each topic that is refused.
+    refused: HashMap<&'a str, i16>,
+}
+
+impl<'a> Admitted<'a> {
+    /// Checks a right on each of these topics.
+    pub(crate) fn new(
+        call: &Call,
+        operation: Operation,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Admitted<'a> {
+        let refusal = |topic: &'a str| match TopicName::new(topic) {
+            Err(_) => Some((topic, codes::UNKNOWN_TOPIC_OR_PARTITION)),
+            // The operation reports other errors.
+            Ok(_) => {
+                let denied = call
+                    .check_topic(operation, topic)
+                    .is_err_and(|error| error.code == ErrorCode::PermissionDenied);
+                denied.then_some((topic, codes::TOPIC_AUTHORIZATION_FAILED))
+            }
+        };
+        Admitted { refused: topics.filter_map(refusal).collect() }
+    }
+
+    /// The code that refuses a partition, if so.
+    pub(crate) fn refusal(&self, topic: &str, partition: i32) -> Option<i16> {
+        self.refused.get(topic).copied().or((partition < 0).then_some(codes::UNKNOWN_TOPIC_OR_PARTITION))
+    }
+
+    pub(crate) fn has(&self, topic: &str, partition: i32) -> bool {
+        self.refusal(topic, partition).is_none()
+    }
 }
 
 /// The results of an operation for several partitions, by topic and partition.
@@ -51,8 +84,9 @@ impl<T> ByPartition<T> {
 }
 
 pub(crate) async fn list(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let admitted = Admitted::new(call, Operation::Describe, request.topics.iter().map(|topic| &*topic.name));
     let wanted = request.topics.iter().flat_map(|topic| {
-        let possible = topic.partitions.iter().filter(|one| is_possible(&topic.name, one.partition_index));
+        let possible = topic.partitions.iter().filter(|one| admitted.has(&topic.name, one.partition_index));
         possible.map(|wanted| v1::ListOffsetsPartition {
             topic: topic.name.to_string(),
             partition: wanted.partition_index,
@@ -81,7 +115,14 @@ pub(crate) async fn list(call: &Call, request: ListOffsetsRequest) -> ListOffset
         (result.topic.clone(), result.partition, result.error.clone(), result)
     });
     let topics = request.topics.iter().map(|topic| {
-        let found = |wanted| offset(call.header.version, (&topic.name, wanted), &results);
+        let found = |wanted: &ListOffsetsPartition| match admitted
+            .refusal(&topic.name, wanted.partition_index)
+        {
+            Some(error_code) => {
+                message!(ListOffsetsPartitionResponse { partition_index: wanted.partition_index, error_code })
+            }
+            None => offset(call.header.version, (&topic.name, wanted), &results),
+        };
         message!(ListOffsetsTopicResponse {
             name: topic.name.clone(),
             partitions: topic.partitions.iter().map(found).collect()
@@ -97,7 +138,6 @@ fn offset(
 ) -> ListOffsetsPartitionResponse {
     let partition_index = wanted.partition_index;
     let error_code = match results.get(topic, partition_index) {
-        _ if !is_possible(topic, partition_index) => codes::UNKNOWN_TOPIC_OR_PARTITION,
         // Later versions ask for offsets of tiered storage with other negative values.
         _ if wanted.timestamp < -3 => codes::UNSUPPORTED_VERSION,
         Ok(Some(found)) if (0..found.leader_epoch).contains(&wanted.current_leader_epoch) => {
@@ -146,8 +186,9 @@ pub(crate) async fn for_leader_epoch(
 }
 
 pub(crate) async fn delete_records(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let admitted = Admitted::new(call, Operation::Delete, request.topics.iter().map(|topic| &*topic.name));
     let wanted = request.topics.iter().flat_map(|topic| {
-        let possible = topic.partitions.iter().filter(|one| is_possible(&topic.name, one.partition_index));
+        let possible = topic.partitions.iter().filter(|one| admitted.has(&topic.name, one.partition_index));
         possible.map(|wanted| v1::DeleteRecordsPartition {
             topic: topic.name.to_string(),
             partition: wanted.partition_index,
@@ -163,12 +204,9 @@ pub(crate) async fn delete_records(call: &Call, request: DeleteRecordsRequest) -
     let results = ByPartition::new(answer.await.map(|answer| answer.results), |result| {
         (result.topic, result.partition, result.error, result.log_start_offset)
     });
-    let topics = request.topics.into_iter().map(|topic| {
+    let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|wanted| {
             let (error_code, low_watermark) = match results.get(&topic.name, wanted.partition_index) {
-                _ if !is_possible(&topic.name, wanted.partition_index) => {
-                    (codes::UNKNOWN_TOPIC_OR_PARTITION, -1)
-                }
                 Ok(Some(start)) => (codes::NONE, *start),
                 Ok(None) => (codes::NOT_LEADER_OR_FOLLOWER, -1),
                 Err(error) if error.code == ErrorCode::InvalidRequest => (codes::OFFSET_OUT_OF_RANGE, -1),
@@ -177,13 +215,14 @@ pub(crate) async fn delete_records(call: &Call, request: DeleteRecordsRequest) -
                 }
                 Err(error) => (codes::of_read(error), -1),
             };
+            let error_code = admitted.refusal(&topic.name, wanted.partition_index).unwrap_or(error_code);
             message!(DeleteRecordsPartitionResult {
                 partition_index: wanted.partition_index,
                 low_watermark,
                 error_code
             })
         });
-        message!(DeleteRecordsTopicResult { partitions: partitions.collect(), name: topic.name })
+        message!(DeleteRecordsTopicResult { partitions: partitions.collect(), name: topic.name.clone() })
     });
     message!(DeleteRecordsResponse { topics: topics.collect() })
 }

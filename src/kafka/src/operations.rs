@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
+use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::stored_read::{StoredFetch, StoredPartition};
+use thalweg_core::transaction::TransactionalWrite;
 use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
@@ -59,6 +61,17 @@ macro_rules! with_api_operations {
             list_groups(ListGroupsRequest) -> ListGroupsResponse;
             describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse;
             delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse;
+            end_transaction(EndTransactionRequest) -> EndTransactionResponse;
+            end_in_epoch(EndTransactionRequest) -> EndTransactionResponse;
+            list_transactions(ListTransactionsRequest) -> ListTransactionsResponse;
+            describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse;
+            describe_producers(DescribeProducersRequest) -> DescribeProducersResponse;
+            add_access_rules(AddAccessRulesRequest) -> AddAccessRulesResponse;
+            remove_access_rules(RemoveAccessRulesRequest) -> RemoveAccessRulesResponse;
+            list_access_rules(ListAccessRulesRequest) -> ListAccessRulesResponse;
+            set_quota(SetQuotaRequest) -> SetQuotaResponse;
+            list_quotas(ListQuotasRequest) -> ListQuotasResponse;
+            list_users(ListUsersRequest) -> ListUsersResponse;
         }
     };
 }
@@ -104,6 +117,54 @@ pub trait Operations: Send + Sync {
 
     /// Takes a step of a member of a classic group.
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply>;
+
+    /// Whether the cluster's feature level allows transactions over this protocol.
+    fn has_transactions(&self) -> bool;
+
+    /// Adds partitions to the transaction of a transactional id, producer id and epoch: all or none. Returns for each
+    /// why it cannot be added.
+    fn add_to_transaction<'a>(
+        &'a self,
+        transaction: (&'a str, i64, i16),
+        partitions: &'a [(&'a str, i32)],
+    ) -> Outcome<'a, Vec<Result<(), ApiError>>>;
+
+    /// Appends batches of a transaction. The caller waits for the in-sync replicas for at most `within`.
+    fn append_in_transaction<'a>(
+        &'a self,
+        write: TransactionalWrite<'a>,
+        within: Duration,
+    ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>>;
+
+    /// Commits offsets in a transaction. With `only_verifies`, the group must be part of it. A commit without
+    /// offsets only adds the group.
+    fn add_offsets(
+        &self,
+        request: v1::AddOffsetsRequest,
+        only_verifies: bool,
+    ) -> Outcome<'_, v1::AddOffsetsResponse>;
+
+    /// Sets a user's keys for these mechanisms, or removes those without a password: all or none.
+    fn set_scram(
+        &self,
+        user: Principal,
+        passwords: Vec<(ScramMechanism, Option<SaltedPassword>)>,
+    ) -> Outcome<'_, ()>;
+
+    /// The numbers of partitions and replicas that a new topic gets by default, if the controllers tell them.
+    fn topic_defaults(&self) -> Outcome<'_, Option<v1::CreateTopicResult>>;
+
+    /// Whether the broker checks access at all.
+    fn checks_access(&self) -> bool;
+
+    /// Checks a right of the caller. The audit log notes a refusal.
+    fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError>;
+
+    /// Whether the caller has a right. The audit log notes nothing.
+    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool;
+
+    /// How long the caller's next request of this kind must wait for its quota, in milliseconds.
+    fn throttle_time_ms(&self) -> i32;
 
     /// A random number, for the id of a member.
     fn random(&self) -> u128;

@@ -1,24 +1,29 @@
-//! Produce and InitProducerId. A batch goes to the log as a slice of its frame.
+//! Produce. A batch goes to the log as a slice of its frame.
 
 use crate::apis::Answering;
 use crate::codes;
 use crate::frame::{Header, ProtocolError};
 use crate::operations::{Appended, Operations};
-use crate::session::Call;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use kafka_wire::ProduceResponse;
 use kafka_wire::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use kafka_wire::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
 use kafka_wire_core::{Decoder, StrBytes};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::{BatchError, BatchHeader, check_crc};
+use thalweg_core::transaction::{TransactionalBatch, TransactionalWrite};
 use thalweg_core::{ErrorCode, ProducerId, Sequence};
-use thalweg_proto::v1;
+use thalweg_proto::ApiError;
+
+/// From this version on, a write adds its partitions to its transaction (KIP-890).
+const JOINING_VERSION: i16 = 12;
 
 /// A decoded Produce.
 pub(crate) struct ProduceRequest {
-    is_transactional: bool,
+    transactional_id: Option<StrBytes>,
     acks: i16,
     timeout: Duration,
     /// For each topic, the batch of each partition.
@@ -58,7 +63,7 @@ pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceReques
         end_struct(&mut body)?;
         topics.push((name, batches));
     }
-    Ok(ProduceRequest { is_transactional: id.is_some_and(|id| !id.is_empty()), acks, timeout, topics })
+    Ok(ProduceRequest { transactional_id: id.filter(|id| !id.is_empty()), acks, timeout, topics })
 }
 
 /// For each partition, the first batch on this connection that was refused since the last accepted one.
@@ -72,6 +77,11 @@ impl RefusedPartitions {
     /// Above this number, all partitions are forgotten.
     const MAX: usize = 10_000;
 
+    /// A hash stands for the topic, because a name that does not exist can be long.
+    fn key(topic: &str, partition: i32) -> (u32, i32) {
+        (crc32c::crc32c(topic.as_bytes()), partition)
+    }
+
     /// Notes the code of a batch, and returns the one to answer with. `stamp` gives the batch's producer and
     /// first sequence.
     fn note(
@@ -84,8 +94,7 @@ impl RefusedPartitions {
             return code;
         }
         let Some((producer, sequence)) = stamp() else { return code };
-        // A hash, because a name that does not exist can be long.
-        let at = (crc32c::crc32c(topic.as_bytes()), partition);
+        let at = Self::key(topic, partition);
         let follows = self.0.get(&at).is_some_and(|first| first.0 == producer && first.1 < sequence);
         match code {
             codes::UNKNOWN_PRODUCER_ID if follows => return codes::OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -105,22 +114,65 @@ impl RefusedPartitions {
 /// A code with its text.
 type Refusal = (i16, Option<StrBytes>);
 
-/// Appends the batches of a request. The future waits for their acknowledgements.
-pub(crate) fn produce(
+/// Why all batches of a request are refused, if so.
+fn refuse_all(request: &ProduceRequest, operations: &dyn Operations) -> Option<Refusal> {
+    let Some(id) = &request.transactional_id else {
+        return (!(-1..=1).contains(&request.acks))
+            .then(|| (codes::INVALID_REQUIRED_ACKS, Some("acks is 0, 1 or -1".into())));
+    };
+    if request.acks != -1 {
+        return Some((codes::INVALID_REQUIRED_ACKS, Some("a transaction needs acks=all".into())));
+    }
+    if !operations.has_transactions() {
+        return Some((codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, Some(codes::NO_TRANSACTIONS.into())));
+    }
+    let denied = operations.check(Operation::Write, Resource::transactional_id(id)).err();
+    let denied = denied.filter(|error| error.code == ErrorCode::PermissionDenied)?;
+    Some((codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::message(&denied)))
+}
+
+/// Appends the batches of a request. The results are in their order.
+async fn append(
+    request: &ProduceRequest,
+    version: i16,
+    operations: &dyn Operations,
+    refused: &RefusedPartitions,
+) -> Vec<Result<Appended, ApiError>> {
+    let ProduceRequest { transactional_id, acks, timeout, topics } = request;
+    let all = topics.iter().flat_map(|(topic, batches)| {
+        batches.iter().map(move |(partition, batch)| (&**topic, *partition, batch.clone()))
+    });
+    let Some(id) = transactional_id else {
+        let within = (*acks == -1).then_some(*timeout);
+        return all
+            .map(|(topic, partition, batch)| operations.append(topic, partition, batch, within))
+            .collect();
+    };
+    let only_verifies = version < JOINING_VERSION;
+    let batches = Vec::from_iter(all.map(|(topic, partition, bytes)| {
+        // The sequences of such a producer never begin again. But a batch must not pass one that was refused.
+        let may_start_anywhere =
+            only_verifies && !refused.0.contains_key(&RefusedPartitions::key(topic, partition));
+        TransactionalBatch { topic, partition, bytes, may_start_anywhere }
+    }));
+    operations.append_in_transaction(TransactionalWrite { id, only_verifies, batches }, *timeout).await
+}
+
+/// Appends the batches of a request. The returned future waits for their acknowledgements.
+pub(crate) async fn produce(
     header: Header,
     body: Decoder,
-    operations: &dyn Operations,
+    operations: Arc<dyn Operations>,
     refused: &mut RefusedPartitions,
 ) -> Result<Answering, ProtocolError> {
-    let ProduceRequest { is_transactional, acks, timeout, topics } = decode(&header, body)?;
-    let mut append = |topic: &str, partition: i32, batch: Bytes| -> Result<Appended, Refusal> {
-        if !(-1..=1).contains(&acks) {
-            return Err((codes::INVALID_REQUIRED_ACKS, Some("acks is 0, 1 or -1".into())));
-        }
-        if is_transactional {
-            return Err((codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, Some(codes::NO_TRANSACTIONS.into())));
-        }
-        let appended = operations.append(topic, partition, batch.clone(), (acks == -1).then_some(timeout));
+    let request = decode(&header, body)?;
+    let mut results = match refuse_all(&request, &*operations) {
+        Some(refusal) => Err(refusal),
+        None => Ok(append(&request, header.version, &*operations, refused).await.into_iter()),
+    };
+    let mut outcome = |topic: &str, partition: i32, batch: Bytes| -> Result<Appended, Refusal> {
+        let appended =
+            results.as_mut().map_err(|refusal| refusal.clone())?.next().expect("each batch has a result");
         let (code, message) = match &appended {
             // Clients send the batch again after this code, which helps only if it was damaged on its way.
             Err(error) if error.code == ErrorCode::CorruptBatch && is_damaged(&batch) => {
@@ -133,10 +185,11 @@ pub(crate) fn produce(
         let code = refused.note((topic, partition), code, stamp);
         appended.map_err(|_| (code, message))
     };
+    let ProduceRequest { acks, topics, .. } = request;
     let mut writes = Vec::with_capacity(topics.len());
     for (topic, batches) in topics {
         let appended =
-            batches.into_iter().map(|(partition, batch)| (partition, append(&topic, partition, batch)));
+            batches.into_iter().map(|(partition, batch)| (partition, outcome(&topic, partition, batch)));
         let appended: Vec<_> = appended.collect();
         writes.push((topic, appended));
     }
@@ -157,7 +210,10 @@ pub(crate) fn produce(
             }
             responses.push(message!(TopicProduceResponse { name, partition_responses }));
         }
-        header.respond(&message!(ProduceResponse { responses }))
+        header.respond(&message!(ProduceResponse {
+            responses,
+            throttle_time_ms: operations.throttle_time_ms()
+        }))
     }))
 }
 
@@ -192,21 +248,6 @@ fn result(index: i32, outcome: Result<Appended, Refusal>) -> PartitionProduceRes
                 log_start_offset
             })
         }
-    }
-}
-
-/// Gives an idempotent producer a new id, as Kafka does also if the producer names its former one.
-pub(crate) async fn init_producer(call: &Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    let refused = |error_code| message!(InitProducerIdResponse { error_code, producer_epoch: -1 });
-    if request.transactional_id.is_some_and(|id| !id.is_empty()) {
-        return refused(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-    }
-    match call.operations.init_producer(v1::InitProducerRequest::default()).await {
-        Ok(given) => message!(InitProducerIdResponse { producer_id: given.producer_id }),
-        Err(error) if error.code == ErrorCode::PermissionDenied => {
-            refused(codes::CLUSTER_AUTHORIZATION_FAILED)
-        }
-        Err(_) => refused(codes::COORDINATOR_LOAD_IN_PROGRESS),
     }
 }
 

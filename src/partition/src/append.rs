@@ -13,6 +13,8 @@ use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
 use thalweg_log::{AppendError, Appended, SequenceError};
 use thalweg_proto::ApiError;
 
+pub use thalweg_log::producer_state::SharedEpochRules;
+
 /// The most records that one batch may have. It is the limit for plain records in one request, plus room for
 /// clients that build larger batches.
 pub const MAX_BATCH_RECORDS: usize = 1 << 20;
@@ -72,6 +74,9 @@ pub struct BatchToAppend<'a> {
     /// Whether the coordinator has added the partition to the batch's transaction. Only needed if
     /// [`must_join`](crate::transaction::must_join) says so.
     pub joined: bool,
+    /// Set if the batch is part of a transaction that may end without a new epoch. The log then checks whether the
+    /// partition has joined.
+    pub shared_epoch: Option<SharedEpochRules>,
     /// The span of this append, if the batch is traced.
     pub span: Option<&'a AppendSpan>,
 }
@@ -88,7 +93,7 @@ pub fn append_batch(
     incoming: BatchToAppend<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, span } = incoming;
+    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, shared_epoch, span } = incoming;
     let settings = &role.settings;
     if acks == Acks::All {
         check_isr(partition, role)?;
@@ -97,7 +102,7 @@ pub fn append_batch(
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     let header = *batch.header();
     if header.attributes.is_transactional() {
-        transaction::check(partition, &header, acks, joined)?;
+        transaction::check(partition, &header, acks, joined || shared_epoch.is_some())?;
     }
     if settings.timestamp_type == TimestampType::CreateTime {
         check_timestamps(&batch, settings, max_inflated_bytes, now.wall, field)?;
@@ -108,7 +113,7 @@ pub fn append_batch(
         batch = batch.recompressed(codec, &limits).map_err(|error| errors::of_batch(&error, field))?;
     }
     let log = partition.log();
-    let appended = log.append_as_leader(&batch, role.leader_epoch, now).map_err(|error| {
+    let appended = log.append_with(&batch, shared_epoch, role.leader_epoch, now).map_err(|error| {
         if let AppendError::Producer(SequenceError::DuplicateSequence { newest_offset, .. }) = &error
             && let Err(error) = check_acknowledged(partition, role, *newest_offset, acks)
         {

@@ -42,8 +42,8 @@ impl Drop for MarkerHold {
 /// Whether the coordinator must add the partition to the producer's transaction before a batch of that epoch
 /// is appended. `false` if the partition has an open transaction of that epoch.
 ///
-/// The answer cannot become wrong between this call and the append: a transaction only ends with a marker
-/// that has a higher epoch, and the log refuses batches with an older epoch.
+/// If a marker comes between this call and the append, the log refuses the batch: by its epoch, or by its
+/// [`SharedEpochRules`](crate::append::SharedEpochRules).
 pub fn must_join(partition: &Partition, id: ProducerId, epoch: ProducerEpoch) -> bool {
     if planted(Bug::WriteWithoutJoining) || (planted(Bug::WriteAfterEnd) && has_ended(partition, id, epoch)) {
         return false;
@@ -120,6 +120,19 @@ pub fn end_open(
 ) -> Result<Write, ApiError> {
     let ended =
         end(partition, role, |log| log.end_transaction(id, first_offset, outcome, role.leader_epoch, now));
+    ended.map(|(write, _)| write)
+}
+
+/// Like [`end_open`], with a marker that the coordinator has described.
+pub fn append_missing_marker(
+    partition: &Arc<Partition>,
+    role: &Role,
+    marker: &EndMarker,
+    first_offset: Offset,
+    now: Moment,
+) -> Result<Write, ApiError> {
+    let ended =
+        end(partition, role, |log| log.append_missing_marker(marker, first_offset, role.leader_epoch, now));
     ended.map(|(write, _)| write)
 }
 

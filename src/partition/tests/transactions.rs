@@ -71,8 +71,15 @@ impl Leader {
             base_sequence: Sequence(sequence),
             transactional: true,
         });
-        let batch =
-            BatchToAppend { bytes, field: "batch", acks, max_inflated_bytes: 1 << 20, joined, span: None };
+        let batch = BatchToAppend {
+            bytes,
+            field: "batch",
+            acks,
+            max_inflated_bytes: 1 << 20,
+            joined,
+            span: None,
+            shared_epoch: None,
+        };
         append_batch(&self.partition, &self.role, batch, Moment::from(NOW))
     }
 
@@ -82,6 +89,7 @@ impl Leader {
             producer_epoch: ProducerEpoch(epoch + 1),
             outcome,
             coordinator_epoch: 1,
+            keeps_epoch: false,
         };
         append_marker(&self.partition, &self.role, &marker, Moment::from(NOW))
     }
@@ -126,8 +134,13 @@ fn a_marker_before_records_is_synced_with_them_or_when_none_come() {
     leader.manager.run_committers();
     let append = |epoch| {
         let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(epoch));
-        let marker =
-            EndMarker { producer_id, producer_epoch, outcome: Outcome::Commit, coordinator_epoch: 1 };
+        let marker = EndMarker {
+            producer_id,
+            producer_epoch,
+            outcome: Outcome::Commit,
+            coordinator_epoch: 1,
+            keeps_epoch: false,
+        };
         append_marker_before_records(&leader.partition, &leader.role, &marker, Moment::from(NOW)).unwrap()
     };
     let is_done = |marker: &Write| {

@@ -1,5 +1,6 @@
 //! Runs each flow at trace level with marked secrets, and looks for them in all that the program shows.
 
+use super::kafka_logins::{bearer, scram};
 use super::oidc::server::{Key, Server};
 use super::{ADMIN_TOKEN, PASSWORD, Secured};
 use crate::harness::{Output, eventually, free_ports};
@@ -114,6 +115,31 @@ impl Search {
         }
     }
 
+    /// Logs in with each mechanism of Kafka's protocol, with right and wrong secrets, and with broken messages.
+    async fn use_kafka(&mut self, jwt: &str) {
+        let (file, token) = (self.secured.token_file("password"), self.secured.user("kafka"));
+        self.token(&token);
+        std::fs::write(&file, PASSWORD).unwrap();
+        self.run("admin", &["user", "create", "bob", "--scram", "--password-file", &file], 0);
+        for secret in [PASSWORD, &token, jwt, "marked-wrong-password"] {
+            scram(&mut self.secured.kafka().await, "bob", secret).await;
+            let mut answers = vec![bearer(&mut self.secured.kafka().await, secret).await];
+            for (mechanism, start) in
+                [("PLAIN", "\0bob\0"), ("PLAIN", ""), ("SCRAM-SHA-512", ""), ("OAUTHBEARER", "")]
+            {
+                answers.push(
+                    self.secured
+                        .kafka()
+                        .await
+                        .begin_sasl(mechanism, &format!("{start}{secret}"))
+                        .await
+                        .unwrap(),
+                );
+            }
+            self.shown.push(("answers of SASL".to_owned(), format!("{answers:?}")));
+        }
+    }
+
     fn describe_everything(&mut self) {
         for args in [
             &["cluster", "describe"][..],
@@ -176,6 +202,8 @@ fn s15_no_secret_is_logged() {
     search.use_passwords();
     search.use_tokens();
     search.use_oidc(&provider, &key);
+    let jwt = std::fs::read_to_string(search.secured.token_file("pod")).unwrap();
+    runtime.block_on(search.use_kafka(&jwt));
     search.describe_everything();
 
     let scraped = scrape(&metrics);

@@ -73,26 +73,6 @@ async fn requests_that_only_claim_to_be_large_take_no_memory() {
 }
 
 #[test]
-fn the_port_is_refused_with_access_control() {
-    let flags = [
-        "--node-id",
-        "1",
-        "--controllers",
-        "127.0.0.1:1",
-        "--access-control",
-        "permissive",
-        "--kafka-listen",
-        "127.0.0.1:0",
-    ];
-    let folder = tempfile::tempdir().unwrap();
-    Cli::new(&["broker", "--data-dir"])
-        .args([folder.path()])
-        .args(flags)
-        .run()
-        .usage_error(&["--kafka-listen", "--access-control off"]);
-}
-
-#[test]
 fn dev_names_the_flags_whose_ports_overlap() {
     let folder = tempfile::tempdir().unwrap();
     Cli::new(&[

@@ -30,6 +30,8 @@ async fn every_announced_version_of_every_api_is_answered() {
     let names = || vec!["t".into(), "missing".into(), "not a name".into()];
     let groups = || vec!["g".into(), "missing".into(), "".into()];
     let who = ("g", "m", 1);
+    let producer = connection.call(5, &kafka::init_request("g", 60_000)).await.unwrap();
+    let producer = ("g", producer.producer_id, producer.producer_epoch);
     each_version! {
         ProduceRequest: |_| kafka::produce_request("t", 0, -1, batch(&[b"v"]));
         FetchRequest: |_| kafka::fetch_request("t", 0, 0);
@@ -91,6 +93,25 @@ async fn every_announced_version_of_every_api_is_answered() {
         DeleteGroupsRequest: |_| message!(DeleteGroupsRequest { groups_names: groups() });
         IncrementalAlterConfigsRequest: |_| message!(IncrementalAlterConfigsRequest { resources: vec![Default::default()] });
         DescribeClusterRequest: |_| DescribeClusterRequest::default();
+        AddPartitionsToTxnRequest: |_| kafka::add_partition_request(producer, "t", 0);
+        AddOffsetsToTxnRequest: |_| kafka::add_group_request(producer, "g");
+        TxnOffsetCommitRequest: |_| kafka::commit_in_transaction_request(producer, "g", ("t", 0), 1);
+        DescribeProducersRequest: |_| message!(DescribeProducersRequest {
+            topics: names().into_iter().map(|name| message!(describe_producers_request::TopicRequest { name: name, partition_indexes: vec![0] })).collect(),
+        });
+        DescribeTransactionsRequest: |_| message!(DescribeTransactionsRequest { transactional_ids: groups() });
+        ListTransactionsRequest: |_| ListTransactionsRequest::default();
+        EndTxnRequest: |_| kafka::end_request(producer, true);
+        DescribeAclsRequest: |_| DescribeAclsRequest::default();
+        CreateAclsRequest: |_| message!(CreateAclsRequest { creations: vec![Default::default()] });
+        DeleteAclsRequest: |_| message!(DeleteAclsRequest { filters: vec![Default::default()] });
+        DescribeClientQuotasRequest: |_| DescribeClientQuotasRequest::default();
+        AlterClientQuotasRequest: |_| message!(AlterClientQuotasRequest { entries: vec![Default::default()] });
+        DescribeUserScramCredentialsRequest: |_| DescribeUserScramCredentialsRequest::default();
+        AlterUserScramCredentialsRequest: |_| message!(AlterUserScramCredentialsRequest { deletions: vec![Default::default()] });
+        // Without access control, these end the connection.
+        SaslHandshakeRequest: |_| { connection = connect(&api).await; SaslHandshakeRequest::default() };
+        SaslAuthenticateRequest: |_| { connection = connect(&api).await; SaslAuthenticateRequest::default() };
     }
     assert!(left.is_empty(), "add these APIs to the test: {left:?}");
 }

@@ -15,7 +15,7 @@ pub fn await_committed(dev: &Dev, topic: &str, expected: &str) {
 }
 
 /// Starts `dev` again without the controller's data, and without the partitions whose names begin with `lost`.
-fn lose_controller(dev: &mut Dev, lost: Option<&str>) {
+pub fn lose_controller(dev: &mut Dev, lost: Option<&str>) {
     dev.stop();
     fs::remove_dir_all(dev.data_dir().join("controller")).unwrap();
     for folder in fs::read_dir(dev.data_dir().join("logs")).unwrap().map(Result::unwrap) {

@@ -33,7 +33,7 @@ pub struct BrokerNode {
     id: i32,
     name: String,
     controllers: Vec<String>,
-    /// Whether it has a port for Kafka's protocol, and so no access control.
+    /// Whether it has a port for Kafka's protocol.
     has_kafka: bool,
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
@@ -141,7 +141,7 @@ impl BrokerNode {
         let mut config =
             BrokerConfig::new(BrokerId(self.id), self.controllers.clone(), vec![PathBuf::from("/data")]);
         config.access = AccessConfig {
-            mode: if self.has_kafka { AccessMode::Off } else { AccessMode::Required },
+            mode: AccessMode::Required,
             super_users: Vec::new(),
             oidc: None,
             ignores_other_brokers: false,
@@ -156,7 +156,7 @@ impl BrokerNode {
             Ok::<Port, String>(Port { incoming, address: (ADDRESS, number).into() })
         };
         let seams = BrokerSeams {
-            kafka: if self.has_kafka { Some(port(KAFKA_PORT).await?) } else { None },
+            kafka: if self.has_kafka { vec![port(KAFKA_PORT).await?] } else { Vec::new() },
             clock: Arc::new(self.clock.clone()),
             storage: Arc::new(self.disk()),
             dialer: net::dialer(),

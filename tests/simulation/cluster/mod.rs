@@ -275,12 +275,17 @@ impl Work {
         let mut others = Vec::new();
         if first && restores {
             tokio::task::spawn_local(workload::restore_topics(Rc::clone(&run_state), bootstrap.clone()));
-        } else if first && kafka.is_none() {
+        } else if first {
             let rights = workload::rights::change_and_use(Rc::clone(&run_state), bootstrap.clone(), nodes);
             others.push(tokio::task::spawn_local(rights));
         }
         if transactions {
-            others.extend(workload::transactions::start(&run_state, &bootstrap, index));
+            others.extend(workload::transactions::start(
+                &run_state,
+                &bootstrap,
+                kafka.as_deref().unwrap_or_default(),
+                index,
+            ));
         }
         if let Some(brokers) = &kafka {
             // While a topic is set aside, it has no offsets, and a classic member would start again.

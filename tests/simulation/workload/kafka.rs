@@ -4,6 +4,7 @@
 use super::read::View;
 use super::{decode, encode};
 use crate::checker::{Hold, Partition, Poll, Promise, Value};
+use crate::credentials::ADMIN_TOKEN;
 use crate::dice::Dice;
 use crate::net;
 use crate::run_state::{CLASSIC_GROUP, Phase, RunState, partitions};
@@ -37,12 +38,7 @@ pub fn start(
     has_groups: bool,
     has_transactions: bool,
 ) -> Vec<JoinHandle<()>> {
-    let client = || Client {
-        run_state: Rc::clone(run_state),
-        dice: run_state.dice(),
-        brokers: brokers.to_vec(),
-        connection: None,
-    };
+    let client = || Client::new(run_state, brokers);
     let mut tasks = vec![
         tokio::task::spawn_local(client().produce()),
         tokio::task::spawn_local(client().read(View::Plain)),
@@ -59,7 +55,7 @@ pub fn start(
 }
 
 /// A client with one connection at a time.
-struct Client {
+pub(super) struct Client {
     run_state: Rc<RunState>,
     dice: Dice,
     brokers: Vec<String>,
@@ -70,14 +66,31 @@ struct Client {
 type Place = (Partition, &'static str, i32);
 
 impl Client {
+    pub(super) fn new(run_state: &Rc<RunState>, brokers: &[String]) -> Client {
+        Client {
+            run_state: Rc::clone(run_state),
+            dice: run_state.dice(),
+            brokers: brokers.to_vec(),
+            connection: None,
+        }
+    }
+
+    /// Ends the connection. The next call goes to any broker.
+    pub(super) fn disconnect(&mut self) {
+        self.connection = None;
+    }
+
     async fn connect(&mut self, endpoint: String) -> Option<()> {
         let stream = timeout(Duration::from_secs(3), net::connect(endpoint)).await.ok()?.ok()?;
-        self.connection = Some(KafkaConnection::new(stream));
+        let mut connection = KafkaConnection::new(stream);
+        let code = timeout(PATIENCE, connection.log_in("admin", ADMIN_TOKEN)).await.ok()?.ok()?;
+        assert_eq!(code, 0, "a client gives up after a refused login");
+        self.connection = Some(connection);
         Some(())
     }
 
     /// Calls the broker of the connection, or any. After a failure there is no connection.
-    async fn call<R>(&mut self, version: i16, request: &R) -> Option<R::Response>
+    pub(super) async fn call<R>(&mut self, version: i16, request: &R) -> Option<R::Response>
     where
         R: RequestResponsePair<Response: KafkaDecode> + KafkaEncode,
     {
@@ -93,7 +106,7 @@ impl Client {
     }
 
     /// Connects to the leader of a partition.
-    async fn find_leader(&mut self, (_, topic, index): Place) -> Option<()> {
+    pub(super) async fn find_leader(&mut self, topic: &str, index: i32) -> Option<()> {
         self.connection = None;
         let answer = self.call(12, &kafka_message!(MetadataRequest { topics: None })).await?;
         self.connection = None;
@@ -149,7 +162,7 @@ impl Client {
                     .push_back((send, kafka::produce_request(place.1, place.2, -1, batch.finish(stamp))));
                 sequence += 1;
             }
-            if self.connection.is_none() && self.find_leader(place).await.is_none() {
+            if self.connection.is_none() && self.find_leader(place.1, place.2).await.is_none() {
                 continue;
             }
             let mut connection = self.connection.take().expect("the leader was found");
@@ -195,7 +208,7 @@ impl Client {
     /// Reads a partition once. Returns the records that the reader sees, and moves its position.
     async fn fetch(&mut self, place: Place, position: &mut i64, view: View) -> Option<Vec<(i64, Value)>> {
         if self.connection.is_none() {
-            self.find_leader(place).await?;
+            self.find_leader(place.1, place.2).await?;
         }
         let mut request = kafka::fetch_request(place.1, place.2, *position);
         request.isolation_level = i8::from(view == View::Committed);

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, token_id};
+use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, User, token_id};
 use thalweg_core::metadata::features::OWNERS_LEVEL;
 use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
 use thalweg_oidc::{Providers, TokenError};
@@ -43,6 +43,8 @@ pub struct Credential {
     pub principal: Principal,
     /// The token of this cluster, which can be revoked.
     pub token: Option<Arc<Token>>,
+    /// The user whose password was checked. The credential ends when that changes.
+    pub user: Option<Arc<User>>,
     /// When the credential ends.
     pub expires: Option<Timestamp>,
     /// The caller's groups at its identity provider, as roles.
@@ -53,7 +55,7 @@ pub struct Credential {
 
 impl Credential {
     fn new(principal: Principal, expires: Option<Timestamp>) -> Credential {
-        Credential { principal, token: None, expires, roles: Vec::new(), foreign_id: None }
+        Credential { principal, token: None, user: None, expires, roles: Vec::new(), foreign_id: None }
     }
 
     /// The id of the token, for the audit log. Empty if the credential has none.
@@ -198,6 +200,28 @@ impl AccessControl {
             }
         };
         Ok(Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, path))))
+    }
+
+    /// The rights of a user whose password was checked; `None`: those of a caller without a credential.
+    pub fn access_of(
+        self: &Arc<Self>,
+        user: Option<Arc<User>>,
+        address: Option<IpAddr>,
+        path: &str,
+    ) -> Access {
+        let credential = user.map(|user| Credential {
+            user: Some(Arc::clone(&user)),
+            ..Credential::new(user.principal.clone(), None)
+        });
+        Access::Limited(Arc::new(Limited::new(Arc::clone(self), credential, address, path)))
+    }
+
+    /// Whether a secret has the form of a token, and is therefore no password.
+    pub fn is_token(&self, secret: &str) -> bool {
+        let is_admin =
+            self.admin.as_ref().is_some_and(|(_, admin)| admin.is(&SecretHash::of(secret).bytes()));
+        let is_foreign = self.oidc.is_some() && secret.starts_with("eyJ") && secret.matches('.').count() == 2;
+        is_admin || is_foreign || token_id(secret).is_some()
     }
 
     fn check_level(&self, shown: Credential) -> Result<Credential, ApiError> {

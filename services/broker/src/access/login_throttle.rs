@@ -50,18 +50,28 @@ impl<S: BuildHasher> LoginThrottle<S> {
     /// Counts a login as failed until [`succeeded`](Self::succeeded), so that many at the same time are no
     /// way around the limit. If the user has to wait, returns for how long, and counts nothing.
     pub fn begin(&self, user: &Principal, from: Option<IpAddr>, now: Instant) -> Result<(), Duration> {
+        self.note(user, from, false, now)
+    }
+
+    /// Counts a login that is checked already. If the user has to wait, returns for how long, and counts nothing.
+    pub fn note(
+        &self,
+        user: &Principal,
+        from: Option<IpAddr>,
+        is_right: bool,
+        now: Instant,
+    ) -> Result<(), Duration> {
         self.with_slot(user, from, |slot| {
             let since = slot.last.map_or(MEMORY, |last| now.saturating_duration_since(last));
             if since >= MEMORY {
                 slot.count = 0;
             }
             match pause_after(slot.count).checked_sub(since) {
-                Some(left) if !left.is_zero() => Err(left),
-                _ => {
-                    *slot = Slot { count: slot.count.saturating_add(1), last: Some(now) };
-                    Ok(())
-                }
+                Some(left) if !left.is_zero() => return Err(left),
+                _ if is_right => *slot = Slot::default(),
+                _ => *slot = Slot { count: slot.count.saturating_add(1), last: Some(now) },
             }
+            Ok(())
         })
     }
 

@@ -23,6 +23,7 @@ mod quota;
 mod request_text;
 mod requests;
 mod rights;
+pub mod scram;
 mod subscribe;
 
 pub use answers::{FilteredAnswer, filter_metadata};

@@ -2,13 +2,17 @@
 //! time, and few callers wait for them.
 
 use super::login_throttle::LoginThrottle;
+use super::scram;
 use argon2::{Algorithm, Argon2, Params, Version};
+use bytes::Bytes;
+use ring::hmac;
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{PasswordHash, Principal};
+use thalweg_core::access::{MAX_USERS, PasswordHash, Principal, ScramKeys, ScramMechanism, User};
 use thalweg_proto::ApiError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -25,6 +29,9 @@ const COSTS: (u32, u32, u32) = (19 * 1_024, 2, 1);
 /// The lengths that passwords can have, in bytes.
 const LENGTHS: std::ops::RangeInclusive<usize> = 8..=1_024;
 
+/// The number of queues in which new connections wait for the check of their password. Each address has one of them.
+const QUEUES: usize = 16;
+
 /// Hashes and checks the passwords of one broker.
 #[derive(Debug)]
 pub struct Passwords {
@@ -32,6 +39,12 @@ pub struct Passwords {
     addresses: Addresses,
     running: Arc<Semaphore>,
     login_throttle: LoginThrottle,
+    queues: [Semaphore; QUEUES],
+    queue_hasher: RandomState,
+    /// For each user, a keyed hash of the last password that a connection has shown and that was right.
+    right: Mutex<HashMap<Principal, (Arc<User>, hmac::Tag)>>,
+    /// The random key of these hashes.
+    key: hmac::Key,
 }
 
 /// The number of places of each address that has any.
@@ -64,6 +77,10 @@ impl Default for Passwords {
             addresses: Addresses::default(),
             running: Arc::new(Semaphore::new(MAX_RUNNING)),
             login_throttle: LoginThrottle::default(),
+            queues: std::array::from_fn(|_| Semaphore::new(1)),
+            queue_hasher: RandomState::new(),
+            right: Mutex::default(),
+            key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
         }
     }
 }
@@ -77,7 +94,17 @@ impl Passwords {
             let (min, max) = LENGTHS.into_inner();
             return Err(ApiError::invalid("password", format!("a password has {min} to {max} bytes")));
         }
-        Ok(PasswordHash { salt, hash: self.run(password, salt).await? })
+        let hash = self.run(self.enter(None)?, move || argon2id(password.as_bytes(), &salt).ok()).await?;
+        Ok(PasswordHash { salt, hash })
+    }
+
+    /// The keys of a new password for all mechanisms of SCRAM.
+    ///
+    /// Errors: `THROTTLED`.
+    pub async fn scram_keys(&self, password: String) -> Result<Vec<ScramKeys>, ApiError> {
+        let salted = ScramMechanism::EACH.map(|mechanism| (mechanism, rand::random()));
+        let derive = move || salted.map(|(mechanism, salt)| scram::of_password(mechanism, salt, &password));
+        self.run(self.enter(None)?, move || Some(derive().into())).await
     }
 
     /// Checks the password of a user who logs in from an address. `known` is `None` if there is no such user:
@@ -87,7 +114,7 @@ impl Passwords {
     pub async fn check(
         &self,
         (user, from): (&Principal, Option<IpAddr>),
-        known: Option<&PasswordHash>,
+        known: Option<&Arc<User>>,
         password: String,
     ) -> Result<(), ApiError> {
         if password.len() > *LENGTHS.end() {
@@ -95,19 +122,60 @@ impl Passwords {
         }
         // The permit comes first, so that a refused caller is not counted as a guess.
         let caller = self.enter(from)?;
-        if let Err(wait) = self.login_throttle.begin(user, from, Instant::now()) {
-            let seconds = wait.as_secs() + 1;
-            let message = format!("too many failed logins of {user}; try again in {seconds} s");
-            return Err(ApiError::new(ErrorCode::Throttled, message));
-        }
-        let salt = known.map_or([0; 16], |known| known.salt);
-        let hash = self.run_as(caller, password, salt).await?;
-        let expected = known.map_or([0; 32], |known| known.hash);
-        if !(bool::from(hash.ct_eq(&expected)) && known.is_some()) {
+        self.login_throttle.begin(user, from, Instant::now()).map_err(|wait| too_many(user, wait))?;
+        let known = known.cloned();
+        if !self.run(caller, move || is_password(known.as_deref(), &password)).await? {
             return Err(wrong());
         }
         self.login_throttle.succeeded(user, from);
         Ok(())
+    }
+
+    /// Like [`check`](Self::check), for a client that shows its password on each connection and opens many at once.
+    /// The checks of an address wait for each other, and a right password is hashed only once.
+    pub async fn check_connection(
+        &self,
+        (user, from): (&Principal, Option<IpAddr>),
+        known: Option<&Arc<User>>,
+        password: String,
+    ) -> Result<(), ApiError> {
+        let _turn = self.queues[self.queue_hasher.hash_one(from) as usize % QUEUES].acquire().await;
+        let right = || self.right.lock().unwrap_or_else(PoisonError::into_inner);
+        let shown = hmac::sign(&self.key, password.as_bytes());
+        let is_known = right().get(user).is_some_and(|(checked, tag)| {
+            Some(checked) == known && bool::from(tag.as_ref().ct_eq(shown.as_ref()))
+        });
+        if is_known {
+            // Otherwise a caller who has to wait could go on guessing.
+            return self
+                .login_throttle
+                .note(user, from, true, Instant::now())
+                .map_err(|wait| too_many(user, wait));
+        }
+        self.check((user, from), known, password).await?;
+        let mut right = right();
+        if right.len() >= MAX_USERS {
+            right.clear();
+        }
+        right.extend(known.map(|known| (user.clone(), (Arc::clone(known), shown))));
+        Ok(())
+    }
+
+    /// Checks a proof of SCRAM over the `message` of its exchange. Returns the server's signature.
+    ///
+    /// Errors: as [`check`](Self::check).
+    pub fn check_proof(
+        &self,
+        (user, from): (&Principal, Option<IpAddr>),
+        keys: &ScramKeys,
+        message: &[u8],
+        proof: &[u8],
+    ) -> Result<Bytes, ApiError> {
+        let signature = scram::verify(keys, message, proof);
+        self.login_throttle
+            .note(user, from, signature.is_some(), Instant::now())
+            .map_err(|wait| too_many(user, wait))?;
+        signature.ok_or_else(wrong)
     }
 
     /// Takes a place for a caller. `from` is the address of a caller that has not authenticated yet.
@@ -125,31 +193,41 @@ impl Passwords {
         Ok(QueueSlot { _permit: permit, address: from.map(|from| (Arc::clone(&self.addresses), from)) })
     }
 
-    async fn run(&self, password: String, salt: [u8; 16]) -> Result<[u8; 32], ApiError> {
-        let caller = self.enter(None)?;
-        self.run_as(caller, password, salt).await
-    }
-
-    async fn run_as(
+    /// Runs a slow hash when it is the caller's turn.
+    async fn run<T: Send + 'static>(
         &self,
         caller: QueueSlot,
-        password: String,
-        salt: [u8; 16],
-    ) -> Result<[u8; 32], ApiError> {
+        hash: impl FnOnce() -> Option<T> + Send + 'static,
+    ) -> Result<T, ApiError> {
         let internal = |_| ApiError::new(ErrorCode::Internal, "the password could not be hashed");
         let running = Arc::clone(&self.running).acquire_owned().await.map_err(|_| internal(()))?;
         let hashed = tokio::task::spawn_blocking(move || {
             // A hash goes on if its caller disconnects, and counts until its end.
             let _permits = (caller, running);
-            argon2id(password.as_bytes(), &salt)
+            hash()
         });
-        hashed.await.map_err(|_| internal(()))?.map_err(|_| internal(()))
+        hashed.await.map_err(|_| internal(()))?.ok_or_else(|| internal(()))
     }
 }
 
 /// The only answer to a login that fails. It does not tell whether the user exists.
 pub fn wrong() -> ApiError {
     ApiError::new(ErrorCode::Unauthenticated, "the user or the password is wrong")
+}
+
+fn too_many(user: &Principal, wait: std::time::Duration) -> ApiError {
+    let message = format!("too many failed logins of {user}; try again in {} s", wait.as_secs() + 1);
+    ApiError::new(ErrorCode::Throttled, message)
+}
+
+/// Whether this is the user's password. Every check costs a hash, also without a user.
+fn is_password(known: Option<&User>, password: &str) -> Option<bool> {
+    let expected = known.and_then(|user| user.password.as_ref());
+    let hash = argon2id(password.as_bytes(), &expected.map_or([0; 16], |expected| expected.salt)).ok()?;
+    Some(match expected {
+        Some(expected) => hash.ct_eq(&expected.hash).into(),
+        None => known.iter().flat_map(|user| &user.scram).any(|keys| scram::is_password(keys, password)),
+    })
 }
 
 fn argon2id(password: &[u8], salt: &[u8]) -> argon2::Result<[u8; 32]> {
@@ -166,6 +244,35 @@ mod tests {
 
     fn user(name: &str) -> Principal {
         Principal::user(name).unwrap()
+    }
+
+    fn stored(hash: PasswordHash) -> Arc<User> {
+        let changed = thalweg_core::Timestamp(0);
+        Arc::new(User { principal: user("a"), password: Some(hash), scram: Vec::new(), changed })
+    }
+
+    #[tokio::test]
+    async fn many_connections_share_one_hash_until_the_password_changes() {
+        let (passwords, from) = (Passwords::default(), Some([10, 0, 0, 1].into()));
+        let known = stored(passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap());
+        let check = async |known, text: &str| {
+            passwords.check_connection((&user("a"), from), Some(known), text.to_owned()).await
+        };
+        let all = futures_util::future::join_all((0..100).map(|_| check(&known, "correct horse"))).await;
+        assert!(all.iter().all(Result::is_ok), "{all:?}");
+        let no_hash_runs = passwords.running.try_acquire_many(MAX_RUNNING as u32).unwrap();
+        assert_eq!(check(&known, "correct horse").await, Ok(()));
+        drop(no_hash_runs);
+        let changed = stored(passwords.hash("battery staple".to_owned(), [8; 16]).await.unwrap());
+        for _ in 0..5 {
+            assert_eq!(check(&changed, "correct horse").await, Err(wrong()));
+        }
+        let refused = check(&known, "correct horse").await.unwrap_err();
+        assert_eq!(
+            refused.code,
+            ErrorCode::Throttled,
+            "a known password tells nothing to a caller who must wait"
+        );
     }
 
     /// Bug s13: a message set the costs of a hash.
@@ -195,7 +302,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_password_of_the_user_is_right() {
         let passwords = Passwords::default();
-        let known = passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap();
+        let known = stored(passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap());
         let check =
             async |known, text: &str| passwords.check((&user("a"), None), known, text.to_owned()).await;
         assert_eq!(check(Some(&known), "correct horse").await, Ok(()));
@@ -242,7 +349,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_user_with_many_failures_must_wait_whether_or_not_it_exists() {
         let passwords = Passwords::default();
-        let known = passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap();
+        let known = stored(passwords.hash("correct horse".to_owned(), [7; 16]).await.unwrap());
         for known in [Some(&known), None] {
             let name = user(if known.is_some() { "known" } else { "unknown" });
             let mut codes = Vec::new();

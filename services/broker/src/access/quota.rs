@@ -117,7 +117,7 @@ impl Throttle {
     }
 
     /// The limit per second; `None` if there is none.
-    fn limit(&self, what: Use) -> Option<u64> {
+    pub fn limit(&self, what: Use) -> Option<u64> {
         self.limit_of(|quota| match what {
             Use::BytesIn => quota.bytes_in,
             Use::BytesOut => quota.bytes_out,
@@ -133,7 +133,7 @@ impl Throttle {
     /// Counts the connection of a call. Super users have no limit, so that they can always change a quota.
     ///
     /// Errors: `THROTTLED` if the caller has too many others.
-    fn admit(&self, connection: &RequestConnection) -> Result<(), ApiError> {
+    pub fn admit(&self, connection: &RequestConnection) -> Result<(), ApiError> {
         if self.control.is_super_user(&self.principal) {
             return Ok(());
         }

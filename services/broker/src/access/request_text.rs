@@ -34,10 +34,10 @@ fn write_request(text: &mut LimitedText, request: &dyn AnyRequest) -> fmt::Resul
         write_rules(text, rules)
     } else if let Some(v1::RemoveAccessRulesRequest { rules }) = any.downcast_ref() {
         write_rules(text, rules)
-    } else if let Some(v1::CreateUserRequest { principal, .. }) = any.downcast_ref() {
-        write!(text, "user {principal:?}")
-    } else if let Some(v1::SetPasswordRequest { principal, .. }) = any.downcast_ref() {
-        write!(text, "user {principal:?}")
+    } else if let Some(v1::CreateUserRequest { principal, scram, .. }) = any.downcast_ref() {
+        write!(text, "user {principal:?}{}", if *scram { " with SCRAM" } else { "" })
+    } else if let Some(v1::SetPasswordRequest { principal, scram, .. }) = any.downcast_ref() {
+        write!(text, "user {principal:?}{}", if *scram == Some(true) { " with SCRAM" } else { "" })
     } else if let Some(v1::DeleteTokenRequest { id }) = any.downcast_ref() {
         // People sometimes pass the whole token in place of its id.
         match access::token_id(id) {
@@ -98,9 +98,13 @@ mod tests {
     #[test]
     fn secrets_are_left_out() {
         let (principal, password) = ("user:alice".to_owned(), "hunter22".to_owned());
-        let create = v1::CreateUserRequest { principal: principal.clone(), password: password.clone() };
+        let create =
+            v1::CreateUserRequest { principal: principal.clone(), password: password.clone(), scram: false };
         assert_eq!(describe(&create), "user \"user:alice\"");
-        assert_eq!(describe(&v1::SetPasswordRequest { principal, password }), "user \"user:alice\"");
+        assert_eq!(
+            describe(&v1::SetPasswordRequest { principal, password, scram: None }),
+            "user \"user:alice\""
+        );
         assert_eq!(describe(&v1::DeleteTokenRequest { id: "a.secret".to_owned() }), "an invalid token id");
     }
 

@@ -7,7 +7,7 @@ use super::Access;
 use thalweg_core::access::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
-use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS};
+use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS, ScramChange};
 use thalweg_proto::internal::v1::ClassicCall;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
@@ -229,6 +229,16 @@ by_name! {
         Some(Command::Commit(commit)) => topics(access, Read, commit.offsets.iter().map(|offset| &offset.topic)),
         _ => Ok(()),
     };
+}
+
+impl CheckedRequest for Vec<ScramChange> {
+    fn is_change(&self) -> bool {
+        true
+    }
+
+    fn check(&self, access: &Access) -> Result<(), ApiError> {
+        access.check_manager()
+    }
 }
 
 impl CheckedRequest for ClassicCall {

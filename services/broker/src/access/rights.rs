@@ -59,6 +59,20 @@ struct UsedRights {
 }
 
 impl Access {
+    /// The same rights for a further call, which has its own lines in the audit log. `path` names its method.
+    pub fn for_call(&self, path: fmt::Arguments<'_>) -> Access {
+        let Access::Limited(of) = self else { return Access::Unlimited };
+        let (control, credential) = (Arc::clone(&of.control), of.credential.clone());
+        Access::Limited(Arc::new(Limited::new(control, credential, of.address, &path.to_string())))
+    }
+
+    /// How long the caller's credential is still valid; `None` if it does not expire.
+    pub fn expires_in(&self) -> Option<Duration> {
+        let Access::Limited(limited) = self else { return None };
+        let left = limited.credential.as_ref()?.expires?.millis_since(limited.control.now());
+        Some(Duration::from_millis(left.max(1).cast_unsigned()))
+    }
+
     /// The caller's quota; `None` if the broker does not know the caller.
     pub fn throttle(&self) -> Option<Throttle> {
         let Access::Limited(limited) = self else { return None };
@@ -465,9 +479,11 @@ impl Limited {
     /// The error if the credential has ended since the call began. The client may have a new credential
     /// already, so it can retry. If it has none, its next call is refused.
     fn invalid_credential(&self, image: &AccessImage) -> Option<ApiError> {
-        let token = self.credential.as_ref()?.token.as_ref();
+        let Credential { token, user, principal, .. } = self.credential.as_ref()?;
         let is_known = token
-            .is_none_or(|token| image.token(token.id.as_str()).is_some_and(|now| now.hash == token.hash));
+            .as_ref()
+            .is_none_or(|token| image.token(token.id.as_str()).is_some_and(|now| now.hash == token.hash))
+            && user.as_ref().is_none_or(|user| image.user(principal.as_str()) == Some(user));
         let message = "the caller's token or certificate has been revoked or has expired; call again";
         (!is_known || self.has_expired()).then(|| ApiError::new(ErrorCode::AccessChanged, message))
     }

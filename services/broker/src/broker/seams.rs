@@ -26,8 +26,8 @@ pub struct BrokerSeams {
     pub public: Port,
     /// The port for other services. [`BrokerConfig::internal_listen`] is ignored.
     pub internal: Port,
-    /// The port for Kafka's protocol, if the configuration has one.
-    pub kafka: Option<Port>,
+    /// The ports for Kafka's protocol that the configuration has. The external one is the second.
+    pub kafka: Vec<Port>,
     /// How the logs are synced. With [`CommitMode::Manual`] the broker runs the committers in a task, so that
     /// a simulation decides when they run.
     pub commit_mode: CommitMode,
@@ -61,20 +61,25 @@ impl BrokerSeams {
         let (tls, nodelay) = (config.tls.as_ref(), config.server.tcp_nodelay);
         let checks_access = config.access.mode != AccessMode::Off;
         let public_tls = tls.map(|tls| tls.public_port().asking_clients(checks_access));
-        let kafka_port = |kafka: &KafkaConfig| {
-            let listen = |address| Port::listen(address, nodelay, tls.map(ServerTls::public_port));
-            listen(kafka.listen).or_else(|error| match kafka.or_free_port {
-                true => listen(SocketAddr::new(kafka.listen.ip(), 0)),
-                false => Err(error),
+        let or_free_port = config.kafka.as_ref().is_some_and(|kafka| kafka.or_free_port);
+        let kafka_port = |(address, _): (SocketAddr, _)| {
+            let listen = |address| Port::listen(address, nodelay, public_tls.clone());
+            listen(address).or_else(|error| {
+                if or_free_port { listen(SocketAddr::new(address.ip(), 0)) } else { Err(error) }
             })
         };
         Ok(BrokerSeams {
             clock,
             storage,
             dialer: Dialer::tcp().with_tls(tls.map(ServerTls::client)),
-            public: Port::listen(config.listen, nodelay, public_tls)?,
+            public: Port::listen(config.listen, nodelay, public_tls.clone())?,
             internal: Port::listen(config.internal_listen, nodelay, tls.map(ServerTls::internal_port))?,
-            kafka: config.kafka.as_ref().map(kafka_port).transpose()?,
+            kafka: config
+                .kafka
+                .iter()
+                .flat_map(KafkaConfig::ports)
+                .map(kafka_port)
+                .collect::<Result<_, _>>()?,
             commit_mode: CommitMode::Threads,
         })
     }

@@ -7,6 +7,7 @@ use crate::access::AccessMode;
 use crate::broker::Parts;
 use crate::clock_check::watch_clock;
 use crate::config::BrokerConfig;
+use crate::config::KafkaConfig;
 use crate::controller::{
     BrokerIdentity, ControllerLink, HealthSources, Heartbeats, OnDuplicateId, Reporter, hand_over, isr,
     register, report_outdated_metadata,
@@ -101,7 +102,7 @@ struct Opened {
     dialer: Dialer,
     public: Port,
     internal: Port,
-    kafka: Option<Port>,
+    kafka: Vec<Port>,
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
@@ -125,13 +126,17 @@ async fn join_cluster(
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
     let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)));
-    let kafka = kafka.filter(|_| has_level_for_kafka(&metadata.snapshot()));
-    let kafka_listen = kafka.as_ref().map(|port| port.address);
-    let kafka_advertise = config.kafka.as_ref().and_then(|kafka| kafka.advertise.as_ref());
+    let kafka =
+        if kafka.is_empty() || has_level_for_kafka(&metadata.snapshot()) { kafka } else { Vec::new() };
+    let kafka_listen = kafka.first().map(|port| port.address);
+    let mut kafka_advertise =
+        config.kafka.iter().flat_map(KafkaConfig::ports).map(|(_, advertise)| advertise);
+    let kafka_endpoints =
+        kafka.iter().map(|port| further_endpoint(&config, kafka_advertise.next().flatten(), port.address));
+    let kafka_endpoints = kafka_endpoints.collect();
+    drop(kafka_advertise);
     let identity = BrokerIdentity {
-        kafka_endpoints: Vec::from_iter(
-            kafka_listen.map(|listen| further_endpoint(&config, kafka_advertise, listen)),
-        ),
+        kafka_endpoints,
         node_id: config.node_id,
         cluster_id,
         incarnation: rand::random(),
@@ -199,10 +204,15 @@ async fn join_cluster(
     let server = grpc::public(&parts.operations, &parts.config, &parts.half_received)?;
     let calls = [("public", server.metrics()), ("internal", internal_calls)];
     serve(supervisor, "server", server, public, &parts.engine.shutdown);
-    if let Some(port) = kafka {
+    for (index, port) in kafka.into_iter().enumerate() {
         let (operations, budget) = (Arc::clone(&parts.operations), Arc::clone(&parts.half_received));
-        let server =
-            KafkaPort::new(operations, &parts.config, cluster_id, budget, parts.engine.shutdown.clone());
+        let server = KafkaPort::new(
+            operations,
+            &parts.config,
+            (cluster_id.clone(), index),
+            budget,
+            parts.engine.shutdown.clone(),
+        );
         supervisor.spawn_critical("kafka-server", server.serve(port.incoming));
         tracing::info!(listen = %port.address, "serving Kafka's protocol");
     }

@@ -7,9 +7,9 @@
 use crate::byte_budget::Charge;
 use crate::caller::Caller;
 use crate::group::Groups;
+use crate::group::check;
 use crate::group::member::{CommitKind, commit};
 use crate::produce::request::DEFAULT_TIMEOUT;
-use crate::transaction::check;
 use crate::transaction::join::Transaction;
 use thalweg_proto::{ApiError, v1};
 
@@ -20,15 +20,36 @@ pub async fn add(
     caller: &Caller,
     request: v1::AddOffsetsRequest,
 ) -> Result<(v1::AddOffsetsResponse, Charge), ApiError> {
-    let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
-    let (producer_id, producer_epoch) = check::producer(request.producer_id, request.producer_epoch)?;
+    let transaction =
+        Transaction::named(&request.transactional_id, request.producer_id, request.producer_epoch)?;
     let Some(offsets) = request.commit else {
         return Err(ApiError::invalid("commit", "name the group and the offsets to commit"));
     };
-    let transaction = Transaction { id, producer_id, producer_epoch };
     let caller = &caller.clone().with_timeout(DEFAULT_TIMEOUT);
     let committed = commit(groups, caller, offsets, CommitKind::InTransaction(&transaction)).await;
     let (answer, charge) = committed.map_err(in_commit)?;
+    Ok((v1::AddOffsetsResponse { results: answer.results }, charge))
+}
+
+/// Like [`add`], for a transaction that may end without a new epoch. With `only_verifies`, the producer must have
+/// added the group to it. A commit without offsets does only that.
+pub async fn add_in_shared_epoch(
+    groups: &Groups,
+    caller: &Caller,
+    request: v1::AddOffsetsRequest,
+    only_verifies: bool,
+) -> Result<(v1::AddOffsetsResponse, Charge), ApiError> {
+    let transaction =
+        Transaction::named(&request.transactional_id, request.producer_id, request.producer_epoch)?;
+    let (offsets, kind) = (
+        request.commit.unwrap_or_default(),
+        CommitKind::InSharedEpoch { transaction: &transaction, only_verifies },
+    );
+    if offsets.offsets.is_empty() {
+        kind.begin(groups, caller, &check::group(&offsets.group_id, "group_id")?).await?;
+        return Ok((v1::AddOffsetsResponse::default(), groups.answers.charge(0)));
+    }
+    let (answer, charge) = commit(groups, caller, offsets, kind).await?;
     Ok((v1::AddOffsetsResponse { results: answer.results }, charge))
 }
 

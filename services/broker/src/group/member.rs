@@ -6,7 +6,7 @@ use crate::byte_budget::Charge;
 use crate::caller::Caller;
 use crate::coordinator::{Subject, answer_budget};
 use crate::group::Groups;
-use crate::transaction::join::{Transaction, join};
+use crate::transaction::join::{Transaction, join, join_in_shared_epoch};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
@@ -71,20 +71,40 @@ pub enum CommitKind<'a> {
     AtOnce,
     /// When the transaction is committed.
     InTransaction(&'a Transaction),
+    /// The same for a transaction that may end without a new epoch.
+    InSharedEpoch {
+        /// The transaction.
+        transaction: &'a Transaction,
+        /// Whether the producer has added the group to the transaction itself.
+        only_verifies: bool,
+    },
 }
 
 impl CommitKind<'_> {
-    /// Prepares the commits of a call, after the call was checked.
-    async fn begin(self, groups: &Groups, caller: &Caller, group: &GroupId) -> Result<(), ApiError> {
-        let CommitKind::InTransaction(transaction) = self else { return Ok(()) };
+    /// Prepares the commits of a call, after the call was checked. In a shared epoch, returns the number of the
+    /// producer's last marker.
+    pub(super) async fn begin(
+        self,
+        groups: &Groups,
+        caller: &Caller,
+        group: &GroupId,
+    ) -> Result<Option<i32>, ApiError> {
+        let (CommitKind::InTransaction(transaction) | CommitKind::InSharedEpoch { transaction, .. }) = self
+        else {
+            return Ok(None);
+        };
         let shard = Subject::Group(group).shard(&groups.engine.metadata.image());
         let shard = shard.ok_or_else(|| {
             let message = "the cluster has no coordinator for groups yet; retry";
             ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
         })?;
-        join(&groups.transactions, caller, transaction, [(shard.topic.as_str(), shard.partition.get())])
-            .await
-            .map(drop)
+        let (transactions, shard) = (&groups.transactions, [(shard.topic.as_str(), shard.partition.get())]);
+        match self {
+            CommitKind::InSharedEpoch { only_verifies, .. } => Ok(Some(
+                join_in_shared_epoch(transactions, caller, transaction, shard, only_verifies).await?.1,
+            )),
+            _ => join(transactions, caller, transaction, shard).await.map(|_| None),
+        }
     }
 
     async fn commit(
@@ -92,12 +112,13 @@ impl CommitKind<'_> {
         groups: &Groups,
         caller: &Caller,
         group: &GroupId,
+        last_marker: Option<i32>,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, ApiError> {
         match self {
             CommitKind::AtOnce => call::commit(groups, caller, group, request).await,
-            CommitKind::InTransaction(transaction) => {
-                call::commit_in_transaction(groups, caller, group, transaction, request).await
+            CommitKind::InTransaction(transaction) | CommitKind::InSharedEpoch { transaction, .. } => {
+                call::commit_in_transaction(groups, caller, group, transaction, last_marker, request).await
             }
         }
     }
@@ -132,8 +153,8 @@ pub async fn commit(
     let is_single = request.offsets.len() == 1;
     request.cursor.clear();
     let mut charge = answer_budget::charge_commit_results(&groups.answers, request.offsets.len());
-    kind.begin(groups, caller, &group).await?;
-    let answer = kind.commit(groups, caller, &group, request).await?;
+    let last_marker = kind.begin(groups, caller, &group).await?;
+    let answer = kind.commit(groups, caller, &group, last_marker, request).await?;
     charge.grow(answer.encoded_len());
     match answer.results.as_slice() {
         [only] if is_single => match &only.error {
@@ -176,9 +197,7 @@ async fn commit_cursor(
         results.push(v1::CommitResult { topic: topic.to_string(), partition, error: None });
         offsets.push((results.len() - 1, state.to_commit(topic.as_str(), *at)));
     }
-    if !offsets.is_empty() {
-        kind.begin(groups, caller, &group).await?;
-    }
+    let last_marker = if offsets.is_empty() { None } else { kind.begin(groups, caller, &group).await? };
     for part in offsets.chunks(check::MAX_PARTITIONS) {
         let request = v1::CommitOffsetsRequest {
             group_id: request.group_id.clone(),
@@ -190,7 +209,7 @@ async fn commit_cursor(
             commit_number: cursor.number.map(|number| number.number),
             ..Default::default()
         };
-        let answer = kind.commit(groups, caller, &group, request).await?;
+        let answer = kind.commit(groups, caller, &group, last_marker, request).await?;
         for ((at, _), result) in part.iter().zip(answer.results) {
             results[*at].error = result.error;
         }

@@ -1,5 +1,6 @@
 //! [`Call`]: the operations on behalf of the caller of one request.
 
+use crate::access::{Throttle, Use};
 use crate::byte_budget::Charge;
 use crate::caller::Caller;
 use crate::operations::{Answer, Operations};
@@ -9,26 +10,77 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::stored_read::{StoredFetch, StoredPartition};
+use thalweg_core::transaction::TransactionalWrite;
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_kafka::{Appended, LogDirectory, Outcome};
-use thalweg_partition::append::Acks;
+use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
+use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
+
+/// How often a request that waits for its quota looks whether that was raised.
+const QUOTA_CHECK: Duration = Duration::from_secs(1);
 
 /// One request. It holds the memory charges of its operations until it is dropped.
 pub struct Call {
     operations: Arc<Operations>,
     caller: Caller,
+    /// The quota that the request uses.
+    quota: Option<(Throttle, Use)>,
     ahead: Arc<ReadAhead>,
     charges: Mutex<Vec<Charge>>,
 }
 
 impl Call {
     /// A request of `caller`.
-    pub fn new(operations: Arc<Operations>, caller: Caller, ahead: Arc<ReadAhead>) -> Call {
-        Call { operations, caller, ahead, charges: Mutex::default() }
+    pub fn new(operations: Arc<Operations>, caller: Caller, kind: Kind, ahead: Arc<ReadAhead>) -> Call {
+        let used = match kind {
+            Kind::Produce => Some(Use::BytesIn),
+            Kind::Fetch => Some(Use::BytesOut),
+            Kind::Call => Some(Use::Calls),
+            Kind::Greeting | Kind::Member => None,
+        };
+        let quota = used.and_then(|used| Some((caller.access.throttle()?, used)));
+        Call { operations, caller, quota, ahead, charges: Mutex::default() }
+    }
+
+    /// Waits until the caller's earlier requests are within its quota, and counts this one, which has `len` bytes.
+    pub async fn wait_for_quota(&self, len: usize) {
+        // Later requests on other connections must not extend the wait.
+        let mut until = self.charge_quota(0);
+        while let Some(at) = until.filter(|at| *at > Instant::now()) {
+            tokio::time::sleep_until(at.min(Instant::now() + QUOTA_CHECK)).await;
+            until = until.min(self.charge_quota(0));
+        }
+        match self.quota {
+            Some((_, Use::BytesIn)) => self.charge_quota(len),
+            Some((_, Use::Calls)) => self.charge_quota(1),
+            _ => None,
+        };
+    }
+
+    /// Counts a use of the quota. Returns when the caller may go on; `None`: at once.
+    fn charge_quota(&self, amount: usize) -> Option<Instant> {
+        self.quota.as_ref().and_then(|(throttle, used)| throttle.charge(*used, amount))
+    }
+
+    /// The answer to an append. With `within`, the caller waits for the in-sync replicas for at most that time.
+    fn appended(&self, (write, charge): (Write, Charge), within: Option<Duration>) -> Appended {
+        Appended {
+            base_offset: write.base_offset,
+            log_append_time: write.log_append_time,
+            log_start: write.log_start,
+            replicated: within.map(|within| -> Outcome<'static, ()> {
+                let until = Instant::now() + within.min(Duration::from_millis(MAX_TIMEOUT_MS.into()));
+                let operations = Arc::clone(&self.operations);
+                Box::pin(async move {
+                    let _charge = charge;
+                    operations.replicated(write, until).await
+                })
+            }),
+        }
     }
 
     /// Prepares the next request of the connection. Call this when the response is sent.
@@ -73,25 +125,23 @@ impl thalweg_kafka::Operations for Call {
         replicated_within: Option<Duration>,
     ) -> Result<Appended, ApiError> {
         let acks = if replicated_within.is_some() { Acks::All } else { Acks::Leader };
-        let (write, charge) = self.operations.append(&self.caller, topic, partition, batch, acks)?;
-        Ok(Appended {
-            base_offset: write.base_offset,
-            log_append_time: write.log_append_time,
-            log_start: write.log_start,
-            replicated: replicated_within.map(|within| -> Outcome<'static, ()> {
-                let until = Instant::now() + within.min(Duration::from_millis(MAX_TIMEOUT_MS.into()));
-                let operations = Arc::clone(&self.operations);
-                Box::pin(async move {
-                    let _charge = charge;
-                    operations.replicated(write, until).await
-                })
-            }),
-        })
+        Ok(self.appended(
+            self.operations.append(&self.caller, topic, partition, batch, acks)?,
+            replicated_within,
+        ))
     }
 
-    fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>> {
+    fn fetch_stored(
+        &self,
+        mut request: StoredFetch,
+    ) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>> {
         Box::pin(async move {
+            // The client must not wait so long for its next answer that it gives up.
+            let per_second =
+                self.quota.as_ref().and_then(|(throttle, used)| throttle.limit(*used)?.try_into().ok());
+            request.max_bytes = request.max_bytes.min(per_second.unwrap_or(usize::MAX));
             let (results, charge) = self.operations.fetch_stored(&self.caller, request, &self.ahead).await;
+            self.charge_quota(charge.bytes());
             self.keep(charge);
             results
         })
@@ -123,6 +173,69 @@ impl thalweg_kafka::Operations for Call {
 
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply> {
         Box::pin(async move { Ok(self.message(self.operations.classic_group(&self.caller, call).await?)) })
+    }
+
+    fn has_transactions(&self) -> bool {
+        self.operations.has_shared_epochs()
+    }
+
+    fn add_to_transaction<'a>(
+        &'a self,
+        transaction: (&'a str, i64, i16),
+        partitions: &'a [(&'a str, i32)],
+    ) -> Outcome<'a, Vec<Result<(), ApiError>>> {
+        Box::pin(self.operations.add_to_transaction(&self.caller, transaction, partitions))
+    }
+
+    fn append_in_transaction<'a>(
+        &'a self,
+        write: TransactionalWrite<'a>,
+        within: Duration,
+    ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>> {
+        Box::pin(async move {
+            let written = self.operations.append_in_transaction(&self.caller, write).await;
+            written.into_iter().map(|written| Ok(self.appended(written?, Some(within)))).collect()
+        })
+    }
+
+    fn add_offsets(
+        &self,
+        request: v1::AddOffsetsRequest,
+        only_verifies: bool,
+    ) -> Outcome<'_, v1::AddOffsetsResponse> {
+        Box::pin(async move {
+            Ok(self
+                .message(self.operations.add_offsets_in_epoch(&self.caller, request, only_verifies).await?))
+        })
+    }
+
+    fn set_scram(
+        &self,
+        user: Principal,
+        passwords: Vec<(ScramMechanism, Option<SaltedPassword>)>,
+    ) -> Outcome<'_, ()> {
+        Box::pin(async move { self.operations.set_scram(&self.caller, user, passwords).await.map(drop) })
+    }
+
+    fn topic_defaults(&self) -> Outcome<'_, Option<v1::CreateTopicResult>> {
+        Box::pin(self.operations.topic_defaults(&self.caller))
+    }
+
+    fn checks_access(&self) -> bool {
+        self.operations.access_control().is_on()
+    }
+
+    fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
+        self.caller.access.check(operation, resource)
+    }
+
+    fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.caller.access.may(operation, resource)
+    }
+
+    fn throttle_time_ms(&self) -> i32 {
+        let wait = self.charge_quota(0).map_or(Duration::ZERO, |until| until - Instant::now());
+        wait.as_millis().try_into().unwrap_or(i32::MAX)
     }
 
     fn random(&self) -> u128 {

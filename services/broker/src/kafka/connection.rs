@@ -6,7 +6,7 @@
 use super::KafkaPort;
 use super::call::Call;
 use super::frames::{Frames, SMALL_BYTES};
-use crate::access::Shown;
+use super::login::Login;
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::caller::Caller;
 use crate::read::ahead::ReadAhead;
@@ -17,7 +17,7 @@ use std::convert::Infallible;
 use std::io::IoSlice;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_kafka::{Answering, ProtocolError, Session, is_harmful_if_late, is_produce};
+use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
@@ -30,8 +30,6 @@ const MAX_BEGUN: usize = 64;
 const MAX_PIECES: usize = 128;
 /// How long the requests of a closed connection go on. A client may leave its group and close at once.
 const AFTER_CLOSE: Duration = Duration::from_secs(1);
-/// What the audit log names as the method of a request.
-const PATH: &str = "kafka";
 
 /// Why a connection ends.
 #[derive(Debug)]
@@ -40,6 +38,8 @@ pub enum End {
     Closed,
     /// The peer has sent or read nothing for too long.
     Silent,
+    /// The credential of the peer has expired or was revoked.
+    CredentialEnded,
     /// The peer has sent something that has no answer.
     Protocol(ProtocolError),
 }
@@ -57,7 +57,8 @@ struct Begun {
 }
 
 struct Held {
-    call: Arc<Call>,
+    /// `None` for a greeting.
+    call: Option<Arc<Call>>,
     /// The bytes of the request, against the limit of the connection.
     _bytes: Charge,
     /// Lets the next request begin when it is dropped.
@@ -65,21 +66,18 @@ struct Held {
 }
 
 /// Serves a connection until it ends or the broker stops.
-pub async fn serve(port: Arc<KafkaPort>, mut accepted: Accepted) {
-    let address = accepted.remote.map(|remote| remote.ip());
-    let shown = Shown::Nothing("Kafka's protocol has no authentication yet");
-    let Ok(access) = port.operations.access_control().authenticate(shown, address, PATH).await else {
-        return;
-    };
-    let caller = Caller::client(access, address, None);
+pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake }: Accepted) {
+    let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
+    let login_ended = login.ended();
     let ahead = Arc::new(ReadAhead::default());
-    let (from, to) = tokio::io::split(&mut accepted.io);
+    let (from, to) = tokio::io::split(io);
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(&port, to, to_answer);
     tokio::pin!(answering);
     let beginning = async {
         tokio::select! {
-            Err(end) = begin_all(&port, from, &caller, &ahead, begun, || accepted.handshake.end()) => (end, AFTER_CLOSE),
+            Err(end) = begin_all(&port, from, login, &ahead, begun) => (end, AFTER_CLOSE),
+            end = login_ended => (end, Duration::ZERO),
             () = ahead.expire() => (End::Closed, AFTER_CLOSE),
             () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
         }
@@ -93,20 +91,19 @@ pub async fn serve(port: Arc<KafkaPort>, mut accepted: Accepted) {
     };
     match end {
         End::Protocol(error) if port.warnings.is_due() => {
-            tracing::warn!(remote = ?accepted.remote, %error, "a connection to the port for Kafka's protocol is closed");
+            tracing::warn!(?remote, %error, "a connection to the port for Kafka's protocol is closed");
         }
-        end => tracing::debug!(remote = ?accepted.remote, ?end, "a connection for Kafka's protocol ends"),
+        end => tracing::debug!(?remote, ?end, "a connection for Kafka's protocol ends"),
     }
 }
 
-/// Reads the requests and begins them. `on_request` is called for each.
+/// Reads the requests and begins them.
 async fn begin_all(
     port: &KafkaPort,
     from: impl AsyncRead + Unpin,
-    caller: &Caller,
+    mut login: Login<'_>,
     ahead: &Arc<ReadAhead>,
     begun: mpsc::Sender<Begun>,
-    on_request: impl Fn(),
 ) -> Result<Infallible, End> {
     let (mut frames, mut session) = (Frames::new(port, from), Session::new(Arc::clone(&port.settings)));
     let in_flight = ByteBudget::new(port.in_flight_bytes);
@@ -114,41 +111,71 @@ async fn begin_all(
     loop {
         in_flight.room().await;
         // Reading on while a request waits shows when the peer closes the connection.
-        let (len, head) = frames.head(|| in_flight.used() > 0).await?;
-        let (is_produce, is_harmful_if_late) = (is_produce(head), is_harmful_if_late(head));
+        let head = frames.head(&session, || in_flight.used() > 0).await?;
+        let mut call = None;
+        if head.kind != Kind::Greeting {
+            let access = login.access().await?.for_call(format_args!("kafka/{}", head.name));
+            let caller = Caller::client(access, login.address, None);
+            call =
+                Some(Arc::new(Call::new(Arc::clone(&port.operations), caller, head.kind, Arc::clone(ahead))));
+        }
         // A request that cannot begin stays in the socket.
-        if let Some(answered) = earlier.take() {
-            tokio::select! {
-                biased;
-                _ = answered => {}
-                () = frames.closed().then(|()| sleep(AFTER_CLOSE)) => return Err(End::Closed),
+        let may_begin = async {
+            if let Some(answered) = earlier.take() {
+                let _ = answered.await;
             }
+            if let Some(call) = &call {
+                call.wait_for_quota(head.len).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = may_begin => {}
+            () = frames.closed().then(|()| sleep(AFTER_CLOSE)) => return Err(End::Closed),
         }
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
-        if is_produce {
-            port.operations.room_for_writes().await;
-        }
-        let frame = frames.whole(len).await?;
-        on_request();
-        if is_produce && len > SMALL_BYTES {
-            // Others may have taken the room meanwhile. A request that waits counts like an incomplete one.
-            let _waiting = port.half_received.charge(len - SMALL_BYTES);
-            port.operations.room_for_writes().await;
-        }
-        // If this broker was paused, the client may have given up and used another one.
-        if is_harmful_if_late && unconstrained(frames.closed()).now_or_never().is_some() {
-            return Err(End::Closed);
-        }
+        let frame = read_frame(port, &mut frames, head).await?;
+        login.note_request();
         let bytes = in_flight.charge(frame.len());
-        let call = Arc::new(Call::new(Arc::clone(&port.operations), caller.clone(), Arc::clone(ahead)));
-        let answer = session.begin(frame, Arc::<Call>::clone(&call))?;
+        let (answer, refusal) = match &call {
+            Some(call) => (session.begin(frame, Arc::<Call>::clone(call)).await?, None),
+            None => {
+                let Greeted { response, refusal } =
+                    session.greet(frame, &mut login, port.operations.has_shared_epochs()).await?;
+                (std::future::ready(Ok(response)).boxed(), refusal)
+            }
+        };
         let mut answered = None;
-        if !is_produce {
+        if head.kind != Kind::Produce {
             let (sender, receiver) = oneshot::channel();
             (answered, earlier) = (Some(sender), Some(receiver));
         }
         slot.send(Begun { answer, held: Held { call, _bytes: bytes, _answered: answered } });
+        refusal.map_or(Ok(()), Err)?;
     }
+}
+
+/// Reads the rest of a request, when the broker has room for it.
+async fn read_frame(
+    port: &KafkaPort,
+    frames: &mut Frames<'_, impl AsyncRead + Unpin>,
+    head: Head,
+) -> Result<Bytes, End> {
+    let is_produce = head.kind == Kind::Produce;
+    if is_produce {
+        port.operations.room_for_writes().await;
+    }
+    let frame = frames.whole(head.len).await?;
+    if is_produce && head.len > SMALL_BYTES {
+        // Others may have taken the room meanwhile. A request that waits counts like an incomplete one.
+        let _waiting = port.half_received.charge(head.len - SMALL_BYTES);
+        port.operations.room_for_writes().await;
+    }
+    // If this broker was paused, the client may have given up and used another one.
+    if head.is_harmful_if_late && unconstrained(frames.closed()).now_or_never().is_some() {
+        return Err(End::Closed);
+    }
+    Ok(frame)
 }
 
 /// Waits for the answers and sends them. Those that are ready together share a write.
@@ -165,7 +192,9 @@ async fn answer_all(
                 return Ok(());
             };
             let response = unsent.send_unless_ready(port, &mut to, answer).await??;
-            held.call.count_response(response.iter().map(Bytes::len).sum());
+            if let Some(call) = &held.call {
+                call.count_response(response.iter().map(Bytes::len).sum());
+            }
             unsent.pieces.extend(response);
             unsent.held.push(held);
         }
@@ -221,7 +250,7 @@ impl Unsent {
         }
         self.pieces = pieces;
         timeout(stall_timeout, to.flush()).await.map_err(|_| End::Silent)?.map_err(|_| End::Closed)?;
-        self.held.drain(..).for_each(|held| held.call.read_ahead());
+        self.held.drain(..).filter_map(|held| held.call).for_each(|call| call.read_ahead());
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use super::KafkaPort;
 use super::connection::End;
 use bytes::{Bytes, BytesMut};
 use std::time::Duration;
-use thalweg_kafka::frame_len;
+use thalweg_kafka::{Head, Session};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout_at};
 
@@ -44,12 +44,12 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
         Frames { port, from, buffer: BytesMut::new(), idle_timeout: port.server.handshake_timeout }
     }
 
-    /// Waits for the next request. Returns its length and its first bytes. Time counts as idle only after
+    /// Waits for the next request. Returns what its first bytes tell. Time counts as idle only after
     /// `is_busy` has become false.
-    pub async fn head(&mut self, is_busy: impl Fn() -> bool) -> Result<(usize, &[u8]), End> {
+    pub async fn head(&mut self, session: &Session, is_busy: impl Fn() -> bool) -> Result<Head, End> {
         loop {
-            if let Some(len) = frame_len(&self.buffer)? {
-                return Ok((len, &self.buffer));
+            if let Some(head) = session.head(&self.buffer)? {
+                return Ok(head);
             }
             if self.buffer.capacity() - self.buffer.len() < SMALL_BYTES / 16 {
                 self.buffer.reserve(SMALL_BYTES);

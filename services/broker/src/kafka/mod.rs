@@ -4,6 +4,7 @@
 mod call;
 mod connection;
 mod frames;
+mod login;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
@@ -28,18 +29,18 @@ pub struct KafkaPort {
 }
 
 impl KafkaPort {
-    /// The port of a broker with this configuration. Incomplete requests count against `half_received`.
+    /// A port of a broker with this configuration. `port` counts its ports from 0. Incomplete requests count against `half_received`.
     pub fn new(
         operations: Arc<Operations>,
         config: &BrokerConfig,
-        cluster_id: ClusterId,
+        (cluster_id, port): (ClusterId, usize),
         half_received: Arc<ByteBudget>,
         shutdown: Shutdown,
     ) -> KafkaPort {
         let auto_create_topics = config.kafka.as_ref().is_some_and(|kafka| kafka.auto_create_topics);
         KafkaPort {
             operations,
-            settings: Arc::new(Settings { me: config.node_id, cluster_id, auto_create_topics }),
+            settings: Arc::new(Settings { me: config.node_id, cluster_id, port, auto_create_topics }),
             server: config.server.clone(),
             in_flight_bytes: config.limits.stream_in_flight_bytes,
             half_received,

@@ -5,7 +5,7 @@ use crate::access::{AccessControl, EndedChange, Origin, SecretHash, wrong_passwo
 use std::net::IpAddr;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
-    AccessChange, BEING_RESTORED, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, User, token_text,
+    AccessChange, BEING_RESTORED, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, token_text,
 };
 use thalweg_proto::access::{login_to_proto, principal};
 use thalweg_proto::{ApiError, v1};
@@ -30,9 +30,8 @@ impl Users {
             return Err(ApiError::new(ErrorCode::Unauthenticated, BEING_RESTORED));
         }
         let known = self.local.engine.metadata.image().access().user(user.as_str()).cloned();
-        let known = known.as_ref().map(|user| &user.password);
-        self.passwords.check((user, from), known, password).await?;
-        let salt = known.ok_or_else(wrong_password)?.salt;
+        self.passwords.check((user, from), known.as_ref(), password).await?;
+        let salt = known.ok_or_else(wrong_password)?.salt();
         let (id, created) = (TokenId::new(rand::random()), self.local.engine.clock.now());
         let text = token_text(&id, rand::random());
         let token = Token {
@@ -93,17 +92,16 @@ impl Users {
         new: String,
         until: Instant,
     ) -> Result<(), ApiError> {
-        let password = self.passwords.hash(new, rand::random()).await.map_err(|error| {
+        let user = self.hashed(user.clone(), new, None).await.map_err(|error| {
             let is_invalid = error.code == ErrorCode::InvalidRequest;
             if is_invalid { ApiError::invalid("new_password", error.message) } else { error }
         })?;
-        let user = User { principal: user.clone(), password, changed: self.local.engine.clock.now() };
         // The login makes sure that nobody else has changed the password. It ends with the old password.
         self.change_as_user(&[AccessChange::AddLogin(login), AccessChange::SetPassword(user)], until).await
     }
 
     /// Notes in the audit log whether the caller has shown the right password.
-    fn note(&self, user: &Principal, from: Option<IpAddr>, outcome: Result<(), &ApiError>) {
+    pub(super) fn note(&self, user: &Principal, from: Option<IpAddr>, outcome: Result<(), &ApiError>) {
         let image = self.local.engine.metadata.snapshot();
         let known = image.access().user(user.as_str()).map(|known| &known.principal);
         self.access.audit().login(known, from, outcome);

@@ -7,8 +7,10 @@
 
 mod admin;
 mod cluster;
+mod connections;
 mod login;
 mod records;
+mod shared_epoch;
 mod stored;
 mod streams;
 mod table;
@@ -112,6 +114,22 @@ impl Operations {
         call: ClassicCall,
     ) -> Result<Answer<ClassicReply>, ApiError> {
         checked(caller, "classic_group", call, |call| classic::step(&self.groups, caller, call)).await
+    }
+
+    /// The numbers of partitions and replicas that a new topic gets by default. The controllers tell them for a topic
+    /// that is not created.
+    pub async fn topic_defaults(&self, caller: &Caller) -> Result<Option<v1::CreateTopicResult>, ApiError> {
+        caller.access.check(Operation::DescribeConfigs, Resource::CLUSTER)?;
+        let topic =
+            v1::NewTopic { name: format!("defaults-{:x}", rand::random::<u128>()), ..Default::default() };
+        let tried = self
+            .admin
+            .create_topics(caller, v1::CreateTopicsRequest { topics: vec![topic], validate_only: true });
+        Ok(tried
+            .await
+            .ok()
+            .and_then(|mut answer| answer.results.pop())
+            .filter(|result| result.error.is_none()))
     }
 
     /// Counts an encoded answer against the memory for answers, until the charge is dropped.

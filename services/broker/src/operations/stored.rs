@@ -100,8 +100,12 @@ impl Operations {
     ) -> Result<Vec<(DirState, Vec<(TopicPartition, u64)>)>, ApiError> {
         caller.access.check(Operation::Describe, Resource::CLUSTER)?;
         let manager = Arc::clone(self.groups.engine.replicas.logs());
+        let access = caller.access.clone();
         let describe = move || {
-            let logs = manager.logs();
+            let mut logs = manager.logs();
+            logs.retain(|log| {
+                access.may(Operation::Describe, Resource::topic(log.topic_partition().topic.as_str()))
+            });
             let with_logs = |directory: DirState| {
                 let own = logs.iter().filter(|log| log.data_dir() == directory.path);
                 let sizes = own.map(|log| (log.topic_partition().clone(), log.size_bytes())).collect();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{
     AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, Login, Overreach, PatternType,
-    Principal, Resource, ResourceType, RoleMember, Token, TokenId, User, token_text,
+    Principal, Resource, ResourceType, RoleMember, ScramChange, Token, TokenId, User, token_text,
 };
 use thalweg_partition::errors;
 use thalweg_proto::access::{
@@ -89,20 +89,33 @@ impl Users {
         self.apply(changes, until).await
     }
 
-    /// The metadata entry of a user with a new password.
-    async fn hashed(&self, user: &str, password: String) -> Result<User, ApiError> {
-        let principal = principal(user, "principal")?;
-        let password = self.passwords.hash(password, rand::random()).await?;
-        Ok(User { principal, password, changed: self.local.engine.clock.now() })
+    /// The metadata entry of a user with a new password. Without `scram`, the user has keys for SCRAM if it had some.
+    pub(super) async fn hashed(
+        &self,
+        principal: Principal,
+        password: String,
+        scram: Option<bool>,
+    ) -> Result<User, ApiError> {
+        let hash = self.passwords.hash(password.clone(), rand::random()).await?;
+        if scram.is_none() {
+            // The keys may have been set through another broker a moment ago.
+            self.local.wait_for_current_metadata().await;
+        }
+        let had_keys = || self.image().user(principal.as_str()).is_some_and(|user| !user.scram.is_empty());
+        let scram = if scram.unwrap_or_else(had_keys) {
+            self.passwords.scram_keys(password).await?
+        } else {
+            Vec::new()
+        };
+        Ok(User { principal, password: Some(hash), scram, changed: self.local.engine.clock.now() })
     }
 
     /// Whether a user exists with this password. Then a call to create it was repeated, because its answer
     /// was lost.
-    async fn has_password(&self, user: &Principal, password: String) -> bool {
+    async fn has_password(&self, user: &Principal, password: String, scram: bool) -> bool {
         self.local.wait_for_current_metadata().await;
-        let Some(known) = self.image().user(user.as_str()).map(|user| user.password.clone()) else {
-            return false;
-        };
+        let known = self.image().user(user.as_str()).filter(|user| user.scram.is_empty() != scram).cloned();
+        let Some(known) = known.and_then(|user| user.password.clone()) else { return false };
         self.passwords.hash(password, known.salt).await.is_ok_and(|hash| hash == known)
     }
 
@@ -191,13 +204,13 @@ impl Users {
         request: v1::CreateUserRequest,
     ) -> Result<v1::CreateUserResponse, ApiError> {
         let call = self.begin(caller);
-        let v1::CreateUserRequest { principal, password } = request;
-        let user = self.hashed(&principal, password.clone()).await?;
+        let v1::CreateUserRequest { principal: name, password, scram } = request;
+        let user = self.hashed(principal(&name, "principal")?, password.clone(), Some(scram)).await?;
         let (name, changes, (access, until)) = (user.principal.clone(), [AccessChange::AddUser(user)], call);
         // This comes first, so that a refused caller does not learn whether it has guessed the password.
         self.check_reach(&access, &changes).await?;
         if let Err(error) = self.apply(&changes, until).await
-            && !self.has_password(&name, password).await
+            && !self.has_password(&name, password, scram).await
         {
             return Err(error);
         }
@@ -225,9 +238,19 @@ impl Users {
         request: v1::SetPasswordRequest,
     ) -> Result<v1::SetPasswordResponse, ApiError> {
         let call = self.begin(caller);
-        let v1::SetPasswordRequest { principal, password } = request;
-        let user = self.hashed(&principal, password).await?;
+        let v1::SetPasswordRequest { principal: name, password, scram } = request;
+        let user = self.hashed(principal(&name, "principal")?, password, scram).await?;
         self.change(&[AccessChange::SetPassword(user)], call).await?;
+        Ok(v1::SetPasswordResponse {})
+    }
+
+    pub async fn set_scram(
+        &self,
+        caller: &Caller,
+        changes: Vec<ScramChange>,
+    ) -> Result<v1::SetPasswordResponse, ApiError> {
+        self.change(&Vec::from_iter(changes.into_iter().map(AccessChange::SetScram)), self.begin(caller))
+            .await?;
         Ok(v1::SetPasswordResponse {})
     }
 

@@ -8,6 +8,7 @@ mod join_queue;
 mod parts;
 pub mod records;
 pub mod request;
+pub mod shared_epoch;
 pub mod stream;
 pub mod stream_commit;
 mod transactional;
@@ -26,7 +27,7 @@ use request::{Acks, ProduceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ErrorCode, Moment, Offset, PartitionId, Timestamp};
-use thalweg_partition::append::{BatchToAppend, Progress, Write, append_batch};
+use thalweg_partition::append::{BatchToAppend, Progress, SharedEpochRules, Write, append_batch};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::trace::AppendSpan;
 use thalweg_partition::transaction::must_join;
@@ -58,6 +59,8 @@ pub struct Appender {
     last: Option<(String, i32, Arc<Partition>)>,
     // Whether the partition has joined the transaction of the request that is being appended.
     joined: bool,
+    // Set if that transaction may end without a new epoch.
+    shared_epoch: Option<SharedEpochRules>,
     // The trace context of that request.
     caller: Option<SpanContext>,
 }
@@ -72,7 +75,7 @@ struct RequestedTopic<'a> {
 impl Appender {
     /// Creates an appender for the requests of that writer.
     pub fn new(writer: Writer) -> Appender {
-        Appender { writer, last: None, joined: false, caller: None }
+        Appender { writer, last: None, joined: false, shared_epoch: None, caller: None }
     }
 
     /// The transaction that the coordinator must add the partition to before the request is appended. `None`
@@ -194,8 +197,8 @@ impl Appender {
         let caller = self.caller.as_ref();
         let span = caller.and_then(|caller| AppendSpan::begin(tracing, caller, partition, &role));
         let span = span.as_ref();
-        let joined = self.joined;
-        let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, span };
+        let (joined, shared_epoch) = (self.joined, self.shared_epoch);
+        let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, shared_epoch, span };
         let now = Moment { wall: now, steady: writes.engine.clock.steady() };
         writes.engine.bulk_reads.wrote(partition.topic_partition().topic.as_str());
         append_batch(partition, &role, incoming, now).map_err(|error| {

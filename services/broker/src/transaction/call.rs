@@ -1,7 +1,7 @@
 //! Calls about one transactional id, to the coordinator that serves it.
 //!
 //! The calls of a producer may be repeated if nobody knows whether they were executed: each transaction has a
-//! producer epoch of its own, by which the coordinator recognises a repeated call. An operator's abort may
+//! producer epoch or a number of its own, by which the coordinator recognises a repeated call. An operator's abort may
 //! not be repeated, because the producer may have begun its next transaction.
 
 use super::{check, shards};
@@ -10,9 +10,10 @@ use crate::caller::Caller;
 use crate::coordinator::call::ask;
 use crate::coordinator::{Repeat, Subject, unexpected_reply};
 use crate::transaction::Transactions;
+use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
-use thalweg_core::{ProducerId, TopicPartition};
+use thalweg_core::{ProducerId, Retriable, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -33,18 +34,17 @@ pub async fn init_producer(
     }
 }
 
-/// Adds partitions to a transaction. Returns the marker of the previous transaction if the partitions may not
-/// have it.
+/// Adds partitions to a transaction.
 pub async fn join(
     transactions: &Transactions,
     caller: &Caller,
     id: &TransactionalId,
     call: internal::JoinTransaction,
-) -> Result<Option<internal::TransactionMarker>, ApiError> {
+) -> Result<internal::JoinTransactionReply, ApiError> {
     shards::check_topic(transactions).await?;
     let call = Call::JoinTransaction(call);
     match ask(&transactions.coordinators, caller, Subject::Transaction(id), call, Repeat::Safe).await? {
-        (Reply::JoinTransaction(answer), _) => Ok(answer.previous),
+        (Reply::JoinTransaction(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),
     }
 }
@@ -56,6 +56,41 @@ pub async fn end(
     request: v1::EndTransactionRequest,
     leader_markers: Option<internal::LeaderMarkers>,
 ) -> Result<v1::EndTransactionResponse, ApiError> {
+    decide(transactions, caller, request, leader_markers, None).await
+}
+
+/// Commits or aborts a transaction whose producer keeps its epoch.
+pub async fn end_in_epoch(
+    transactions: &Transactions,
+    caller: &Caller,
+    request: v1::EndTransactionRequest,
+) -> Result<v1::EndTransactionResponse, ApiError> {
+    shards::check_level(transactions, SECURE_KAFKA_LEVEL)?;
+    let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
+    // The end can reach the coordinator after the client has ended the transaction through another broker. So it
+    // must name the transaction that is open now.
+    let question = internal::JoinTransaction {
+        transactional_id: request.transactional_id.clone(),
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+        only_verifies: true,
+        ..Default::default()
+    };
+    let open_after = match join(transactions, caller, &id, question).await {
+        Ok(open) => open.last_marker,
+        Err(error) if error.retriable() == Retriable::No => -1,
+        Err(error) => return Err(error),
+    };
+    decide(transactions, caller, request, None, Some(open_after)).await
+}
+
+async fn decide(
+    transactions: &Transactions,
+    caller: &Caller,
+    request: v1::EndTransactionRequest,
+    leader_markers: Option<internal::LeaderMarkers>,
+    open_after: Option<i32>,
+) -> Result<v1::EndTransactionResponse, ApiError> {
     let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
     check::producer(request.producer_id, request.producer_epoch)?;
     check::outcome(request.outcome)?;
@@ -64,7 +99,8 @@ pub async fn end(
         true => fresh_producer_id(transactions, caller.until()).await?.get(),
         false => -1,
     };
-    let call = internal::EndTransaction { request: Some(request), fresh_producer_id, leader_markers };
+    let call =
+        internal::EndTransaction { request: Some(request), fresh_producer_id, leader_markers, open_after };
     let call = Call::EndTransaction(call);
     match ask(&transactions.coordinators, caller, Subject::Transaction(&id), call, Repeat::Safe).await? {
         (Reply::EndTransaction(answer), _) => Ok(answer),

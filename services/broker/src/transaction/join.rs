@@ -1,10 +1,11 @@
 //! Adds partitions to a transaction before its first batch is appended there.
 
 use super::markers::MARKERS_A_TURN;
-use super::{call, markers};
+use super::{call, check, markers, shards};
 use crate::caller::Caller;
 use crate::transaction::Transactions;
 use std::collections::BTreeMap;
+use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_partition::append::Write;
@@ -12,7 +13,7 @@ use thalweg_partition::transaction::MarkerHold;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
-/// One transaction. Each transaction of a producer has an epoch of its own.
+/// A producer's open transaction.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Transaction {
     /// The producer's transactional id.
@@ -21,6 +22,15 @@ pub struct Transaction {
     pub producer_id: ProducerId,
     /// The producer epoch.
     pub producer_epoch: ProducerEpoch,
+}
+
+impl Transaction {
+    /// Checks the fields of a request that name a transaction.
+    pub fn named(id: &str, producer_id: i64, producer_epoch: i32) -> Result<Transaction, ApiError> {
+        let id = check::transactional_id(id, "transactional_id")?;
+        let (producer_id, producer_epoch) = check::producer(producer_id, producer_epoch)?;
+        Ok(Transaction { id, producer_id, producer_epoch })
+    }
 }
 
 /// Markers of a producer's previous transaction, which a leader has appended before the records of the next
@@ -39,6 +49,31 @@ pub async fn join(
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
 ) -> Result<EarlyMarkers, ApiError> {
+    Ok(ask(transactions, caller, transaction, partitions, false).await?.0)
+}
+
+/// Like [`join`], for a transaction that may end without a new epoch. Also returns a number that only its own and
+/// later markers exceed. With `only_verifies`, the producer must have added the partitions.
+///
+/// Errors: as `join`, and `INVALID_TRANSACTION_STATE`, `INCOMPATIBLE_FEATURE_LEVEL`.
+pub async fn join_in_shared_epoch(
+    transactions: &Transactions,
+    caller: &Caller,
+    transaction: &Transaction,
+    partitions: impl IntoIterator<Item = (&str, i32)>,
+    only_verifies: bool,
+) -> Result<(EarlyMarkers, i32), ApiError> {
+    shards::check_level(transactions, SECURE_KAFKA_LEVEL)?;
+    ask(transactions, caller, transaction, partitions, only_verifies).await
+}
+
+async fn ask(
+    transactions: &Transactions,
+    caller: &Caller,
+    transaction: &Transaction,
+    partitions: impl IntoIterator<Item = (&str, i32)>,
+    only_verifies: bool,
+) -> Result<(EarlyMarkers, i32), ApiError> {
     let image = transactions.engine.metadata.snapshot();
     let metadata_version = image.version().get();
     let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
@@ -60,10 +95,12 @@ pub async fn join(
         producer_epoch: transaction.producer_epoch.get().into(),
         topics: topics.into_iter().map(topic).collect(),
         metadata_version,
+        only_verifies,
     };
     drop(image);
     let mut written = Vec::new();
-    let previous = call::join(transactions, caller, &transaction.id, request).await?;
+    let internal::JoinTransactionReply { previous, last_marker } =
+        call::join(transactions, caller, &transaction.id, request).await?;
     if transactions.access.is_on() {
         transactions.producers.confirm(transaction);
     }
@@ -82,7 +119,7 @@ pub async fn join(
             }
         }
     }
-    Ok(written)
+    Ok((written, last_marker))
 }
 
 /// Whether a partition may have refused a batch because the transaction has ended.

@@ -127,7 +127,8 @@ fn count_marker(transactions: &Transactions, outcome: Outcome, write: &Write) {
 fn parse(marker: &internal::TransactionMarker) -> Result<EndMarker, ApiError> {
     let (producer_id, producer_epoch) = check::producer(marker.producer_id, marker.producer_epoch)?;
     let outcome = if marker.commit { Outcome::Commit } else { Outcome::Abort };
-    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: marker.coordinator_epoch })
+    let internal::TransactionMarker { coordinator_epoch, keeps_epoch, .. } = *marker;
+    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch, keeps_epoch })
 }
 
 /// Appends a marker with `how`, if this broker leads the partition.
@@ -169,13 +170,7 @@ struct Shard {
 impl Shard {
     fn add(&mut self, at: usize, marker: &internal::TransactionMarker) {
         self.places.push(at);
-        self.markers.push(internal::TransactionMarker {
-            producer_id: marker.producer_id,
-            producer_epoch: marker.producer_epoch,
-            commit: marker.commit,
-            coordinator_epoch: marker.coordinator_epoch,
-            topics: Vec::new(),
-        });
+        self.markers.push(internal::TransactionMarker { topics: Vec::new(), ..*marker });
     }
 }
 

@@ -27,4 +27,4 @@ mod shards;
 
 pub use parts::Transactions;
 
-pub use call::{abort, end};
+pub use call::{abort, end, end_in_epoch};

@@ -9,8 +9,9 @@ use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
-use thalweg_core::transaction::{Outcome, ProducerIdentity};
+use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity};
 use thalweg_core::{Offset, TopicPartition};
+use thalweg_partition::transaction::{append_missing_marker, end_open};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 
@@ -22,14 +23,10 @@ pub(super) const MAX_ASKED: usize = 1_000;
 pub(super) struct Open {
     pub who: ProducerIdentity,
     pub at: TopicPartition,
-    place: Place,
-}
-
-/// What of a transaction is open, with what its marker needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
-    Records { first_offset: Offset },
-    Offsets { coordinator_epoch: i32 },
+    /// The coordinator epoch of the producer's last marker in the partition.
+    pub last_marker: i32,
+    /// The first offset of its records. `None` if it has offsets of groups there.
+    first_offset: Option<Offset>,
 }
 
 /// The open transactions. Also returns an error if some groups could not be asked.
@@ -47,8 +44,8 @@ pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<O
         {
             open.extend(log.open_transactions().into_iter().filter_map(|producer| {
                 let who = ProducerIdentity { id: producer.producer_id, epoch: producer.producer_epoch };
-                let place = Place::Records { first_offset: producer.current_txn_first_offset? };
-                Some(Open { who, at: at.clone(), place })
+                let first_offset = Some(producer.current_txn_first_offset?);
+                Some(Open { who, at: at.clone(), last_marker: producer.coordinator_epoch, first_offset })
             }));
         }
     }
@@ -62,26 +59,28 @@ pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<O
             // A marker has the epoch after its transaction.
             let (id, epoch) =
                 check::producer(marker.producer_id, marker.producer_epoch.saturating_sub(1)).ok()?;
-            let place = Place::Offsets { coordinator_epoch: marker.coordinator_epoch };
-            Some(Open { who: ProducerIdentity { id, epoch }, at: at.clone(), place })
+            let who = ProducerIdentity { id, epoch };
+            Some(Open { who, at: at.clone(), last_marker: marker.coordinator_epoch, first_offset: None })
         }));
     }
     (open, failed)
 }
 
 /// What the coordinators know of at most [`MAX_ASKED`] transactions, one entry for each. Also returns an error if
-/// some shards did not answer. Without an error, nobody knows the transactions that have no entry.
+/// some shards did not answer. Each transaction comes with its partition and its last marker there. Without an error, nobody knows the transactions that have no entry.
 pub(super) async fn ask<'a>(
     transactions: &Transactions,
     caller: &Caller,
-    open: impl Iterator<Item = (ProducerIdentity, &'a TopicPartition)>,
+    open: impl Iterator<Item = (ProducerIdentity, &'a TopicPartition, i32)>,
 ) -> (Vec<Option<internal::FoundOutcome>>, Option<ApiError>) {
-    let message = |(who, at): (ProducerIdentity, &TopicPartition)| internal::OpenTransaction {
-        topic: at.topic.to_string(),
-        partition: at.partition.get(),
-        producer_id: who.id.get(),
-        producer_epoch: who.epoch.get().into(),
-    };
+    let message =
+        |(who, at, last_marker): (ProducerIdentity, &TopicPartition, i32)| internal::OpenTransaction {
+            topic: at.topic.to_string(),
+            partition: at.partition.get(),
+            producer_id: who.id.get(),
+            producer_epoch: who.epoch.get().into(),
+            last_marker,
+        };
     let asked: Vec<_> = open.map(message).collect();
     let ask_shard = |shard| call::find_outcomes(transactions, caller, shard, asked.clone());
     let (mut known, mut failed) = (vec![None; asked.len()], None);
@@ -95,29 +94,34 @@ pub(super) async fn ask<'a>(
     (known, failed)
 }
 
-/// Ends a transaction in one partition. Returns when that is durable.
+/// Ends a transaction in one partition. Returns when that is durable. With a `number`, the marker keeps the epoch.
 pub(super) async fn end(
     transactions: &Transactions,
     caller: &Caller,
     open: &Open,
     outcome: Outcome,
+    number: Option<i32>,
 ) -> Result<(), ApiError> {
-    let Open { who, at, place } = open;
-    match *place {
-        Place::Records { first_offset } => {
-            let at = (at.topic.as_str(), at.partition.get());
-            partition::end(transactions, at, who.id, first_offset, outcome, caller.until()).await
-        }
-        Place::Offsets { coordinator_epoch } => {
-            let marker = internal::TransactionMarker {
-                producer_id: who.id.get(),
-                producer_epoch: i32::from(who.epoch.get()) + 1,
-                commit: outcome == Outcome::Commit,
-                coordinator_epoch,
-                topics: Vec::new(),
-            };
-            let mut results = call::end_offset_transactions(transactions, caller, at, vec![marker]).await?;
-            results.pop().unwrap_or_else(|| Err(unexpected_reply()))
-        }
-    }
+    let Open { who, ref at, last_marker, first_offset } = *open;
+    let (coordinator_epoch, keeps_epoch) = (number.unwrap_or(last_marker), number.is_some());
+    let Some(first_offset) = first_offset else {
+        let marker = internal::TransactionMarker {
+            producer_id: who.id.get(),
+            producer_epoch: i32::from(who.epoch.get()) + i32::from(!keeps_epoch),
+            commit: outcome == Outcome::Commit,
+            coordinator_epoch,
+            topics: Vec::new(),
+            keeps_epoch,
+        };
+        let mut results = call::end_offset_transactions(transactions, caller, at, vec![marker]).await?;
+        return results.pop().unwrap_or_else(|| Err(unexpected_reply()));
+    };
+    let kept =
+        EndMarker { producer_id: who.id, producer_epoch: who.epoch, outcome, coordinator_epoch, keeps_epoch };
+    let at = (at.topic.as_str(), at.partition.get());
+    let ended = partition::end(transactions, at, caller.until(), |partition, role, now| match keeps_epoch {
+        true => append_missing_marker(partition, role, &kept, first_offset, now),
+        false => end_open(partition, role, who.id, first_offset, outcome, now),
+    });
+    ended.await
 }

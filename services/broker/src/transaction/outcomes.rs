@@ -60,7 +60,7 @@ async fn settle(transactions: &Transactions, open: &[&Open], are_all: bool) {
     let mut unknown: BTreeMap<ProducerIdentity, Vec<&TopicPartition>> = BTreeMap::new();
     let mut unanswered = BTreeSet::new();
     for part in open.chunks(MAX_ASKED) {
-        let asked = part.iter().map(|open| (open.who, &open.at)).collect::<Vec<_>>();
+        let asked = part.iter().map(|open| (open.who, &open.at, open.last_marker)).collect::<Vec<_>>();
         let (known, failed) = open::ask(transactions, &step(), asked.into_iter()).await;
         let mut steps = Vec::new();
         for (open, found) in part.iter().zip(known) {
@@ -97,7 +97,7 @@ async fn apply(
     if let Ok(outcome) = check::outcome(found.outcome)
         && !(planted(Bug::LostMarkerStays) || planted(Bug::NextMarkerDecides))
     {
-        open::end(transactions, &step(), open, outcome).await?;
+        open::end(transactions, &step(), open, outcome, found.marker_number).await?;
         tracing::info!(id = found.transactional_id, producer = %who, partition = %at, ?outcome, "wrote a missing marker");
     } else if found.must_join && !planted(Bug::WriteWithoutJoining) {
         let id = check::transactional_id(&found.transactional_id, "transactional_id")?;

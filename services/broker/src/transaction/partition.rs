@@ -5,10 +5,12 @@ use super::check;
 use crate::acks::{timed_out, wait_for_acks};
 use crate::read::check_routing;
 use crate::transaction::Transactions;
+use std::sync::Arc;
 use thalweg_core::transaction::Outcome;
 use thalweg_core::{Moment, Offset, ProducerId};
-use thalweg_partition::append::{Acks, Progress};
+use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_partition::errors;
+use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::transaction::{ProducerSummary, end_open, producers, producers_from};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -79,23 +81,25 @@ pub async fn abort(
 ) -> Result<(), ApiError> {
     let (producer_id, _) = check::producer(wanted.producer_id, 0)?;
     let at = (wanted.topic.as_str(), wanted.partition);
-    end(transactions, at, producer_id, Offset(wanted.first_offset), Outcome::Abort, until).await
+    let first_offset = Offset(wanted.first_offset);
+    end(transactions, at, until, |partition, role, now| {
+        end_open(partition, role, producer_id, first_offset, Outcome::Abort, now)
+    })
+    .await
 }
 
-/// Ends the transaction that a producer has had open since `first_offset` in a partition that this broker leads.
-/// Returns when all replicas in the ISR know it.
+/// Ends a transaction in a partition that this broker leads, with the marker that `append` writes. Returns when all
+/// replicas in the ISR know it.
 pub(super) async fn end(
     transactions: &Transactions,
     (topic, number): (&str, i32),
-    producer_id: ProducerId,
-    first_offset: Offset,
-    outcome: Outcome,
     until: Instant,
+    append: impl FnOnce(&Arc<Partition>, &Role, Moment) -> Result<Write, ApiError>,
 ) -> Result<(), ApiError> {
     let partition = transactions.engine.led_here(topic, number)?;
     let role = partition.leading().ok_or_else(|| transactions.engine.not_led_here(topic, number))?.clone();
     let now = Moment { wall: transactions.engine.clock.now(), steady: transactions.engine.clock.steady() };
-    let write = end_open(&partition, &role, producer_id, first_offset, outcome, now)?;
+    let write = append(&partition, &role, now)?;
     let unsettled = tokio::select! {
         () = wait_for_acks(&write, Acks::All) => timed_out(),
         () = tokio::time::sleep_until(until) => timed_out(),

@@ -56,7 +56,8 @@ pub async fn here(
         return Err(error);
     }
     found.retain(|open| open.who == who);
-    let ends: Vec<_> = found.iter().map(|open| open::end(transactions, caller, open, outcome)).collect();
+    let ends: Vec<_> =
+        found.iter().map(|open| open::end(transactions, caller, open, outcome, None)).collect();
     join_all(ends).await.into_iter().collect::<Result<(), _>>()?;
     transactions.engine.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
     Ok(response(found.iter().map(|open| (open.at.topic.to_string(), open.at.partition.get())).collect()))
@@ -76,7 +77,7 @@ async fn check_unknown(
 ) -> Result<(), ApiError> {
     let Some(shard) = shards::all(transactions).into_iter().next() else { return Ok(()) };
     let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
-    let (mut known, failed) = open::ask(transactions, caller, [(who, &nowhere)].into_iter()).await;
+    let (mut known, failed) = open::ask(transactions, caller, [(who, &nowhere, -1)].into_iter()).await;
     let Some(found) = known.pop().flatten() else { return failed.map_or(Ok(()), Err) };
     let id = &found.transactional_id;
     let message = match check::outcome(found.outcome) {

@@ -30,7 +30,7 @@ pub async fn check_topic(transactions: &Transactions) -> Result<(), ApiError> {
     if has_topic(transactions) {
         return Ok(());
     }
-    check_level(transactions)?;
+    check_level(transactions, TRANSACTIONS_LEVEL)?;
     // The id may have been created through another broker a moment ago.
     transactions.local.wait_for_current_metadata().await;
     if has_topic(transactions) {
@@ -51,7 +51,7 @@ pub async fn check_topic(transactions: &Transactions) -> Result<(), ApiError> {
 ///
 /// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `COORDINATOR_NOT_AVAILABLE`, and those of the controllers.
 pub async fn create_topic(transactions: &Transactions, until: Instant) -> Result<(), ApiError> {
-    check_level(transactions)?;
+    check_level(transactions, TRANSACTIONS_LEVEL)?;
     if has_topic(transactions) {
         return Ok(());
     }
@@ -66,13 +66,14 @@ pub async fn create_topic(transactions: &Transactions, until: Instant) -> Result
     Ok(())
 }
 
-fn check_level(transactions: &Transactions) -> Result<(), ApiError> {
+/// Checks that the cluster has the feature level that a kind of transactions needs.
+pub fn check_level(transactions: &Transactions, needed: u16) -> Result<(), ApiError> {
     let level = transactions.engine.metadata.image().feature_level();
-    if level >= TRANSACTIONS_LEVEL {
+    if level >= needed {
         return Ok(());
     }
     let message = format!(
-        "transactions need feature level {TRANSACTIONS_LEVEL}, and the cluster is at level {level}; when every \
+        "transactions need feature level {needed}, and the cluster is at level {level}; when every \
          process is new enough, raise it: thalweg cluster features upgrade"
     );
     Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))

@@ -233,7 +233,7 @@ async fn a_broker_runs_on_the_given_clock_disks_and_network() {
     let dialler = Arc::clone(&dialled);
     let storage = GatedStorage::new();
     let seams = BrokerSeams {
-        kafka: None,
+        kafka: Vec::new(),
         clock: Arc::new(WallClock),
         storage: Arc::new(storage.clone()),
         dialer: Dialer::from_fn(move |address| {

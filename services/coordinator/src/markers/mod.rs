@@ -18,7 +18,7 @@ pub use queues::{MarkerQueues, MarkerRequest, Pauses, Receipt};
 pub use sender::run;
 
 use thalweg_core::transaction::{EndMarker, Outcome, TransactionalId};
-use thalweg_core::{MetadataVersion, PartitionId, TopicPartition};
+use thalweg_core::{LeaseEpoch, MetadataVersion, PartitionId, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use tokio::sync::mpsc;
 
@@ -27,6 +27,8 @@ use tokio::sync::mpsc;
 pub struct MarkerOrder {
     /// The shard of the transactional id.
     pub shard: PartitionId,
+    /// The lease under which this coordinator owns the shard.
+    pub lease: LeaseEpoch,
     /// The transactional id.
     pub id: TransactionalId,
     /// The marker.
@@ -64,5 +66,6 @@ pub fn to_message(marker: &EndMarker) -> internal::TransactionMarker {
         commit: marker.outcome == Outcome::Commit,
         coordinator_epoch: marker.coordinator_epoch,
         topics: Vec::new(),
+        keeps_epoch: marker.keeps_epoch,
     }
 }

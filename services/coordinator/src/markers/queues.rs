@@ -157,8 +157,7 @@ impl MarkerQueues {
     fn drop_earlier(&mut self, new: &MarkerOrder) {
         let Some(&number) = self.newest.get(&new.id) else { return };
         let Some(Order { order, .. }) = self.orders.get(&number) else { return };
-        let is_same_owner =
-            order.shard == new.shard && order.marker.coordinator_epoch == new.marker.coordinator_epoch;
+        let is_same_owner = order.shard == new.shard && order.lease == new.lease;
         if is_same_owner && order.marker != new.marker {
             for at in order.partitions.clone() {
                 self.settle(&(number, at), false);
@@ -228,7 +227,8 @@ impl MarkerQueues {
         order.left = order.left.saturating_sub(1);
         let MarkerOrder { shard, id, marker, .. } = &order.order;
         let producer = ProducerIdentity { id: marker.producer_id, epoch: marker.producer_epoch };
-        let marked = Marked { id: id.clone(), producer, at: key.1.clone(), is_refused };
+        let marked =
+            Marked { id: id.clone(), producer, number: marker.number(), at: key.1.clone(), is_refused };
         let receipt = Receipt { shard: *shard, marked };
         if order.left == 0 {
             if self.newest.get(id) == Some(&key.0) {
@@ -254,8 +254,7 @@ impl MarkerQueues {
         while self.paused.first().is_some_and(|(until, _)| *until <= now) {
             let Some((_, key)) = self.paused.pop_first() else { break };
             let order = self.orders.get(&key.0).map(|order| &order.order);
-            let is_owned =
-                order.is_some_and(|order| is_owned(order.shard, LeaseEpoch(order.marker.coordinator_epoch)));
+            let is_owned = order.is_some_and(|order| is_owned(order.shard, order.lease));
             let Some(place) = self.markers.get_mut(&key).filter(|_| is_owned) else {
                 self.settle(&key, false);
                 continue;

@@ -87,9 +87,11 @@ impl World {
                 producer_epoch: ProducerEpoch(epoch),
                 outcome: Outcome::Commit,
                 coordinator_epoch: 7,
+                keeps_epoch: false,
             },
             partitions: partitions.iter().map(at).collect(),
             metadata_version: self.image.version(),
+            lease: LeaseEpoch(1),
         };
         self.queues.add(order, &self.image, self.now).len()
     }
@@ -193,9 +195,11 @@ fn only_newer_metadata_shows_that_a_topic_is_deleted() {
             producer_epoch: ProducerEpoch(1),
             outcome: Outcome::Abort,
             coordinator_epoch: 7,
+            keeps_epoch: false,
         },
         partitions: vec![TopicPartition::new(TopicName::new("v").unwrap(), PartitionId(0))],
         metadata_version: version,
+        lease: LeaseEpoch(1),
     };
     assert!(world.queues.add(order, &world.image, world.now).is_empty());
     assert!(world.requests().is_empty(), "it waits for that metadata");

@@ -58,10 +58,15 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let allowed = transaction.map_or(Ok(()), |transaction| self.transactions.check(transaction));
-        let allowed = allowed.and_then(|()| self.classic_committer(&group, by)).and_then(|by| {
-            self.group(&group).check_committer(&by)?;
-            self.room_for_group(&group).map(|()| by)
+        // Some of Kafka's clients never name a member in a transaction.
+        let needs_no_member = transaction.is_some_and(|transaction| transaction.last_marker.is_some());
+        let allowed = allowed.and_then(|()| match by {
+            Committer::Outside if needs_no_member => Ok(by),
+            by => self
+                .classic_committer(&group, by)
+                .and_then(|by| self.group(&group).check_committer(&by).map(|()| by)),
         });
+        let allowed = allowed.and_then(|by| self.room_for_group(&group).map(|()| by));
         let by = match allowed {
             Ok(by) => by,
             Err(refusal) => return self.answer(&group, call, Err(refusal), out),
@@ -173,8 +178,9 @@ impl Shard {
                 let change = group.commit(by, &name, topic, partition, offset)?;
                 (change, !group.offsets.contains_key(&key))
             }
-            Some(Transaction { producer_id, producer_epoch }) => {
-                let pending = PendingOffset { producer_id, producer_epoch, offset, is_superseded: false };
+            Some(Transaction { producer_id, producer_epoch, last_marker }) => {
+                let pending =
+                    PendingOffset { producer_id, producer_epoch, last_marker, offset, is_superseded: false };
                 let change = group.commit_in_transaction(by, &name, topic, partition, pending)?;
                 (change, group.pending.get(&key).is_none())
             }

@@ -34,6 +34,8 @@ pub(super) struct Transaction {
     pub(super) producer_id: ProducerId,
     /// The epoch of the producer in this transaction.
     pub(super) producer_epoch: ProducerEpoch,
+    /// Set if the transaction may end without a new epoch. Its marker then has a higher number than this.
+    pub(super) last_marker: Option<i32>,
 }
 
 /// What a shard knows of the producers that commit offsets in transactions.
@@ -83,15 +85,18 @@ impl Transactions {
 
     /// Whether a request of this transaction comes too late.
     ///
-    /// Errors: `PRODUCER_FENCED`.
+    /// Errors: `PRODUCER_FENCED`; `INVALID_TRANSACTION_STATE` if the producer has kept its epoch.
     pub(super) fn check(&self, transaction: Transaction) -> Result<(), Refusal> {
-        let Transaction { producer_id, producer_epoch } = transaction;
+        let Transaction { producer_id, producer_epoch, last_marker } = transaction;
         match self.ended.get(&producer_id) {
             Some(end) if producer_epoch < end.marker.producer_epoch => {
                 let message = format!(
                     "the transaction of producer {producer_id} with epoch {producer_epoch} has ended"
                 );
                 Err(Refusal::field(ErrorCode::ProducerFenced, "producer_epoch", message))
+            }
+            Some(end) if end.marker.number().zip(last_marker).is_some_and(|(ended, last)| ended > last) => {
+                Err(Refusal::new(ErrorCode::InvalidTransactionState, "the transaction has ended"))
             }
             _ => Ok(()),
         }
@@ -107,10 +112,10 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
-        let internal::CommitTransactionOffsets { producer_id, producer_epoch, commit } = request;
+        let internal::CommitTransactionOffsets { producer_id, producer_epoch, commit, last_marker } = request;
         match wire::producer(producer_id, producer_epoch) {
             Ok((producer_id, producer_epoch)) => {
-                let transaction = Transaction { producer_id, producer_epoch };
+                let transaction = Transaction { producer_id, producer_epoch, last_marker };
                 self.commit_offsets(call, commit.unwrap_or_default(), Some(transaction), topics, now, out);
             }
             Err(refusal) => out.replies.push((call, Err(refusal))),
@@ -181,7 +186,9 @@ impl Shard {
                 );
                 return Err(Refusal::field(ErrorCode::StaleCoordinatorEpoch, "coordinator_epoch", message));
             }
-            if marker.producer_epoch <= last.producer_epoch {
+            let has_next_number = marker.keeps_epoch && marker.coordinator_epoch > last.coordinator_epoch;
+            let is_next_in_epoch = has_next_number && marker.producer_epoch == last.producer_epoch;
+            if marker.producer_epoch <= last.producer_epoch && !is_next_in_epoch {
                 // Only a marker that was lost and is found again still has offsets to end.
                 self.finish_transaction(&marker, topics, now, out);
                 return Ok(());

@@ -27,10 +27,21 @@ pub enum TransactionCall {
     OfId(TransactionalId, IdCall),
     /// `TransactionService.ListTransactions`, for this shard.
     List(v1::ListTransactionsRequest),
-    /// Asks for the outcomes of transactions that are open in these partitions.
-    FindOutcomes(Vec<(ProducerIdentity, TopicPartition)>),
+    /// Asks for the outcomes of transactions that are open in partitions.
+    FindOutcomes(Vec<OpenTransaction>),
     /// What became of markers. Has no answer.
     Marked(Vec<Marked>),
+}
+
+/// A transaction that is open in one partition.
+#[derive(Debug, Clone, PartialEq)]
+pub struct OpenTransaction {
+    /// Its producer.
+    pub who: ProducerIdentity,
+    /// The partition. A negative number stands for any.
+    pub at: TopicPartition,
+    /// The coordinator epoch of the producer's last marker there.
+    pub last_marker: i32,
 }
 
 /// A call about one transactional id.
@@ -40,6 +51,8 @@ pub enum IdCall {
     Init(Init),
     /// Adds partitions to a transaction.
     Join(Join),
+    /// Asks whether partitions are part of a transaction.
+    Verify(Join),
     /// `TransactionService.EndTransaction`.
     End(End),
     /// `TransactionService.AbortTransaction`.
@@ -71,6 +84,8 @@ pub struct End {
     pub trace_context: Option<v1::TraceContext>,
     /// What the caller does about markers.
     pub leader: LeaderMarkers,
+    /// Set if the producer keeps its epoch: the number of its last marker while the transaction was open.
+    pub open_after: Option<i32>,
 }
 
 /// What the leader of a transaction's partitions does about their markers.
@@ -92,6 +107,8 @@ pub struct Marked {
     pub id: TransactionalId,
     /// The identity in the marker.
     pub producer: ProducerIdentity,
+    /// The marker's number, if it keeps the epoch.
+    pub number: Option<i32>,
     /// The partition.
     pub at: TopicPartition,
     /// Whether the partition refuses the marker because it knows a newer lease of the shard. Otherwise it has
@@ -103,7 +120,9 @@ impl ShardRequest for TransactionCall {
     fn bytes(&self) -> usize {
         std::mem::size_of::<TransactionCall>()
             + match self {
-                TransactionCall::OfId(_, IdCall::Join(join)) => 2 * partitions_bytes(&join.partitions),
+                TransactionCall::OfId(_, IdCall::Join(join) | IdCall::Verify(join)) => {
+                    2 * partitions_bytes(&join.partitions)
+                }
                 TransactionCall::OfId(_, IdCall::End(end)) => 2 * partitions_bytes(&end.leader.written),
                 TransactionCall::FindOutcomes(open) => size_of_val(open.as_slice()),
                 _ => 0,
@@ -133,13 +152,24 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
         WireCall::JoinTransaction(request) => {
             let join = Join {
                 who: identity(request.producer_id, request.producer_epoch)?,
-                partitions: partitions(&request.topics)?,
+                partitions: match request.only_verifies && request.topics.is_empty() {
+                    true => TransactionPartitions::new(),
+                    false => partitions(&request.topics)?,
+                },
                 topic_ids: topic_ids(&request.topics),
                 metadata_version: MetadataVersion(request.metadata_version),
             };
-            (request.transactional_id, IdCall::Join(join))
+            (
+                request.transactional_id,
+                if request.only_verifies { IdCall::Verify(join) } else { IdCall::Join(join) },
+            )
         }
-        WireCall::EndTransaction(internal::EndTransaction { request, fresh_producer_id, leader_markers }) => {
+        WireCall::EndTransaction(internal::EndTransaction {
+            request,
+            fresh_producer_id,
+            leader_markers,
+            open_after,
+        }) => {
             let request = request.unwrap_or_default();
             let outcome = match request.outcome() {
                 v1::TransactionOutcome::Commit => Outcome::Commit,
@@ -151,7 +181,7 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
             let who = identity(request.producer_id, request.producer_epoch)?;
             let fresh = ProducerId(fresh_producer_id);
             let leader = leader_markers.as_ref().map(of_leader).transpose()?.unwrap_or_default();
-            let end = End { who, outcome, fresh, trace_context: None, leader };
+            let end = End { who, outcome, fresh, trace_context: None, leader, open_after };
             (request.transactional_id, IdCall::End(end))
         }
         WireCall::AbortTransaction(request) => (request.transactional_id, IdCall::Abort),
@@ -175,10 +205,11 @@ pub fn parse_open(transactions: &[internal::OpenTransaction]) -> Result<Transact
     let parse = |open: &internal::OpenTransaction| {
         let topic = TopicName::new(&open.topic)
             .map_err(|error| ApiError::invalid("transactions.topic", error.to_string()))?;
-        Ok((
-            identity(open.producer_id, open.producer_epoch)?,
-            TopicPartition::new(topic, PartitionId(open.partition)),
-        ))
+        Ok(OpenTransaction {
+            who: identity(open.producer_id, open.producer_epoch)?,
+            at: TopicPartition::new(topic, PartitionId(open.partition)),
+            last_marker: open.last_marker,
+        })
     };
     transactions.iter().map(parse).collect::<Result<_, _>>().map(TransactionCall::FindOutcomes)
 }

@@ -6,7 +6,6 @@ use super::trace::TracedStep;
 use super::{AfterWrite, TransactionShard, concurrent};
 use crate::markers::{MarkerOrder, to_message};
 use crate::shard::{CallId, Now, WriteId};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::Refusal;
@@ -16,7 +15,7 @@ use thalweg_core::transaction::{
     Answer, Decision, EpochChange, Join, Outcome, ProducerIdentity, TransactionMetadata,
     TransactionPartitions, TransactionState, TransactionalId, requests,
 };
-use thalweg_core::{ErrorCode, PartitionId, TopicName, TopicPartition};
+use thalweg_core::{ErrorCode, TopicName, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
@@ -28,16 +27,16 @@ const COMPLETE_WRITE_DELAY: Duration = Duration::from_millis(50);
 impl TransactionShard {
     pub(super) fn handle_id(&mut self, id: &TransactionalId, call_id: CallId, call: IdCall, now: Now) {
         match &call {
-            IdCall::Join(Join { who, .. }) | IdCall::End(End { who, .. }) => {
-                self.assume_begun(id, Some(*who), now)
-            }
+            IdCall::Join(Join { who, .. })
+            | IdCall::Verify(Join { who, .. })
+            | IdCall::End(End { who, .. }) => self.assume_begun(id, Some(*who), now),
             IdCall::Init(_) | IdCall::Abort => self.assume_begun(id, None, now),
             IdCall::Describe => {}
         }
         if let IdCall::Join(join) = &call
             && let Some(previous) = self.join_without_write(id, join, now)
         {
-            let reply = internal::JoinTransactionReply { previous };
+            let reply = internal::JoinTransactionReply { previous, last_marker: self.last_marker(id) };
             return self.reply(id, call_id, Ok(Reply::JoinTransaction(reply)), now);
         }
         if let IdCall::End(end) = &call {
@@ -48,6 +47,10 @@ impl TransactionShard {
         let decided = match &call {
             IdCall::Init(init) => requests::init_producer(known, *init, now.wall),
             IdCall::Join(join) => requests::join(known, join, self.max_record_partitions, now.wall),
+            IdCall::Verify(join) => requests::verify(known, join, self.max_record_partitions, now.wall),
+            IdCall::End(End { who, outcome, fresh, open_after: Some(open_after), .. }) => {
+                requests::end_in_epoch(known, *who, *outcome, *fresh, (*open_after, self.lease), now.wall)
+            }
             IdCall::End(End { who, outcome, fresh, .. }) => {
                 requests::end(known, *who, *outcome, *fresh, now.wall)
             }
@@ -67,9 +70,18 @@ impl TransactionShard {
             self.trace(id, &call, now);
         }
         match answer {
-            Answer::Producer(identity) => self.reply(id, call_id, Ok(reply(&call, identity)), now),
+            Answer::Producer(identity) => {
+                let reply = reply(&call, identity, self.last_marker(id));
+                self.reply(id, call_id, Ok(reply), now);
+            }
             Answer::WhenComplete => self.hold(id, call_id, call, now),
         }
+    }
+
+    /// The highest coordinator epoch that a marker of this id can have so far.
+    fn last_marker(&self, id: &TransactionalId) -> i32 {
+        let state = self.ids.get(id).and_then(|entry| entry.state.as_ref());
+        state.map_or(self.lease.get(), |state| state.last_marker(self.lease))
     }
 
     /// Opens the transaction that the previous owner of the shard may have begun without a write, in all
@@ -101,7 +113,9 @@ impl TransactionShard {
     fn abort_if_recreated(&mut self, id: &TransactionalId, call: &IdCall, now: Now) {
         let Some(state) = self.ids.get(id).and_then(|entry| entry.state.as_ref()) else { return };
         let aborted = match call {
-            IdCall::Join(join) => state.abort_if_recreated(join.who, &join.topic_ids, now.wall),
+            IdCall::Join(join) | IdCall::Verify(join) => {
+                state.abort_if_recreated(join.who, &join.topic_ids, now.wall)
+            }
             // Older metadata may still have an earlier topic.
             IdCall::End(End { who, outcome: Outcome::Commit, .. })
                 if self.image.version() >= state.metadata_version =>
@@ -167,7 +181,8 @@ impl TransactionShard {
         if state.current() != Some(join.who)
             || state.next_producer_id.is_some()
             || join.metadata_version > state.metadata_version
-            || !includes(inherited, &join.partitions)
+            || state.keeps_epoch()
+            || !join.is_in(inherited)
             || state.other_topic(&join.topic_ids).is_some()
             || !has_room
         {
@@ -210,13 +225,15 @@ impl TransactionShard {
 
     /// Changes the state of an id. The change is written with the next write.
     pub(super) fn store(&mut self, id: &TransactionalId, next: TransactionMetadata, now: Now) {
+        let next = next.numbered(self.lease);
         let is_decided = next.state.decided().is_some();
-        match next.change {
-            _ if !is_decided => {}
-            EpochChange::Committed => self.counts.commits += 1,
-            change => {
+        match next.state.decided() {
+            None => {}
+            Some(Outcome::Commit) => self.counts.commits += 1,
+            Some(Outcome::Abort) => {
                 self.counts.aborts += 1;
-                self.counts.timeouts += u64::from(change == EpochChange::TimedOut);
+                self.counts.timeouts +=
+                    u64::from(next.change == EpochChange::TimedOut && !next.keeps_epoch());
             }
         }
         self.set_state(id, next, now);
@@ -326,6 +343,7 @@ impl TransactionShard {
         }
         self.orders.push(MarkerOrder {
             shard: self.at,
+            lease: self.lease,
             id: id.clone(),
             marker,
             partitions: entry.unmarked.iter().cloned().collect(),
@@ -336,9 +354,9 @@ impl TransactionShard {
     /// Handles what became of a marker. News of an earlier transaction changes nothing.
     pub(super) fn marked(&mut self, marked: Marked, now: Now) {
         let Some(entry) = self.ids.get_mut(&marked.id) else { return };
-        let state = entry.state.as_ref();
-        let is_current =
-            state.is_some_and(|state| state.state.decided().is_some() && state.producer == marked.producer);
+        let state = entry.state.as_ref().filter(|state| state.producer == marked.producer);
+        let marker = state.and_then(|state| state.marker(self.lease));
+        let is_current = marker.is_some_and(|marker| marker.number() == marked.number);
         if !is_current || !entry.unmarked.contains(&marked.at) {
             return;
         }
@@ -366,6 +384,10 @@ impl TransactionShard {
         let (held, early) = (std::mem::take(&mut entry.held), entry.early.take());
         if state.next_producer_id.is_some() || state.current().is_none() {
             self.store(id, next, now);
+        } else if state.keeps_epoch() {
+            // The next transaction needs a write: a new owner of the shard would send these markers into it.
+            self.set_state(id, next, now);
+            self.set_write_at(id, Some(now.mono.saturating_add(COMPLETE_WRITE_DELAY)));
         } else {
             let inherited = state.partitions.clone();
             // If the next transaction may have begun, the log must go on saying so.
@@ -388,27 +410,21 @@ impl TransactionShard {
     }
 }
 
-/// Whether all of `some` are in `partitions`.
-fn includes(partitions: &TransactionPartitions, some: &TransactionPartitions) -> bool {
-    let is_in = |(topic, some): (&TopicName, &BTreeSet<PartitionId>)| {
-        partitions.get(topic).is_some_and(|all| some.is_subset(all))
-    };
-    some.iter().all(is_in)
-}
-
 fn add(to: &mut TransactionPartitions, more: &TransactionPartitions) {
     for (topic, partitions) in more {
         to.entry(topic.clone()).or_default().extend(partitions);
     }
 }
 
-fn reply(call: &IdCall, identity: ProducerIdentity) -> Reply {
+fn reply(call: &IdCall, identity: ProducerIdentity, last_marker: i32) -> Reply {
     let ProducerIdentity { id, epoch } = identity;
     let (producer_id, producer_epoch) = (id.get(), epoch.get().into());
     match call {
         IdCall::Init(_) => Reply::InitProducer(v1::InitProducerResponse { producer_id, producer_epoch }),
         IdCall::End(_) => Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }),
-        IdCall::Join(_) => Reply::JoinTransaction(internal::JoinTransactionReply::default()),
+        IdCall::Join(_) | IdCall::Verify(_) => {
+            Reply::JoinTransaction(internal::JoinTransactionReply { previous: None, last_marker })
+        }
         IdCall::Abort | IdCall::Describe => Reply::AbortTransaction(v1::AbortTransactionResponse {}),
     }
 }

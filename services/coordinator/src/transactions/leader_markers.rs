@@ -20,7 +20,10 @@ impl TransactionShard {
                 // A marker carries the next transaction's producer epoch.
                 let at = TopicPartition::new(topic.clone(), *partition);
                 tracing::trace!(%id, partition = %at, "the leader has written a marker");
-                self.marked(Marked { id: id.clone(), producer: end.who, at, is_refused: false }, now);
+                self.marked(
+                    Marked { id: id.clone(), producer: end.who, number: None, at, is_refused: false },
+                    now,
+                );
             }
         }
     }

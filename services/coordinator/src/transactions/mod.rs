@@ -304,8 +304,9 @@ impl ShardMachine for TransactionShard {
             if state.state.decided().is_some() {
                 decided.push(id.clone());
                 // The last owner may have let the same partitions join the next transaction.
-                entry.may_have_begun =
-                    state.next_producer_id == ProducerId::NONE && state.current().is_some();
+                entry.may_have_begun = state.next_producer_id == ProducerId::NONE
+                    && state.current().is_some()
+                    && !state.keeps_epoch();
             }
             let Some(since) = entry.open_since() else { continue };
             // A clock that was wrong at the start of the transaction must not abort it early, and must not

@@ -44,6 +44,7 @@ fn join_call(fake: &Fake, id: &str, (producer_id, producer_epoch): Producer, top
         producer_epoch,
         topics: vec![v1::TopicPartitions { topic: topic.into(), partitions, ..Default::default() }],
         metadata_version: fake.image().version().get(),
+        only_verifies: false,
     })
 }
 
@@ -54,7 +55,12 @@ fn end_call(id: &str, (producer_id, producer_epoch): Producer, outcome: Transact
         producer_epoch,
         outcome: outcome as i32,
     });
-    Call::EndTransaction(internal::EndTransaction { request, fresh_producer_id: -1, leader_markers: None })
+    Call::EndTransaction(internal::EndTransaction {
+        request,
+        fresh_producer_id: -1,
+        leader_markers: None,
+        open_after: None,
+    })
 }
 
 fn producer(reply: Result<Reply, ErrorCode>) -> Result<Producer, ErrorCode> {

@@ -15,6 +15,7 @@ fn add(group: &str, offset: i64) -> Call {
         producer_id: 7,
         producer_epoch: 0,
         commit: Some(commit),
+        last_marker: None,
     })
 }
 
@@ -26,6 +27,7 @@ fn end(shard: i32) -> Call {
         commit: true,
         coordinator_epoch: 1,
         topics: Vec::new(),
+        keeps_epoch: false,
     };
     Call::EndOffsetTransactions(internal::EndOffsetTransactions { shard, markers: vec![marker] })
 }
@@ -51,7 +53,12 @@ async fn offsets_of_a_transaction_survive_a_failover_and_readers_wait_for_them()
     assert_eq!(peer.answer(waits).await, Err(ErrorCode::UnstableOffsets), "not a general timeout");
     assert_eq!(peer.committed(&group).await, Ok(Some(3)));
     assert_eq!(peer.ask(end(17)).await, Err(ErrorCode::NotCoordinator));
-    let without = internal::CommitTransactionOffsets { producer_id: 7, producer_epoch: 0, commit: None };
+    let without = internal::CommitTransactionOffsets {
+        producer_id: 7,
+        producer_epoch: 0,
+        commit: None,
+        last_marker: None,
+    };
     assert_eq!(peer.ask(Call::CommitTransactionOffsets(without)).await, Err(ErrorCode::InvalidRequest));
     first.stop().await.unwrap();
 

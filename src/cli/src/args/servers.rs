@@ -89,8 +89,8 @@ pub struct DevArgs {
     /// uses the next port
     #[arg(long, env = "THALWEG_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<HostPort>,
-    /// Address of the first broker for clients with Kafka's protocol. Each further broker uses the next port. It
-    /// needs access control to be off [default: 127.0.0.1:9092, or a free port if that is in use]
+    /// Address of the first broker for clients with Kafka's protocol. Each further broker uses the next port
+    /// [default: 127.0.0.1:9092, or a free port if that is in use]
     #[arg(long, env = "THALWEG_KAFKA_LISTEN", value_name = "HOST:PORT")]
     pub kafka_listen: Option<HostPort>,
     /// Address that Kafka's clients use to reach the first broker, if it differs from --kafka-listen. Each
@@ -299,14 +299,25 @@ pub struct BrokerArgs {
     /// of --internal-listen]
     #[arg(long, env = "THALWEG_INTERNAL_ADVERTISE", value_name = "HOST:PORT")]
     pub internal_advertise: Option<HostPort>,
-    /// Address to listen on for clients with Kafka's protocol. Port 0 selects a free port. It needs access
-    /// control to be off [default: no such port]
+    /// Address to listen on for clients with Kafka's protocol. Port 0 selects a free port [default: no such port]
     #[arg(long, env = "THALWEG_KAFKA_LISTEN", value_name = "HOST:PORT")]
     pub kafka_listen: Option<HostPort>,
     /// Address that Kafka's clients use to reach this broker [default: the host of --advertise, or the address of
     /// --kafka-listen]
     #[arg(long, env = "THALWEG_KAFKA_ADVERTISE", value_name = "HOST:PORT", requires = "kafka_listen")]
     pub kafka_advertise: Option<HostPort>,
+    /// Address of a second port for Kafka's protocol, for clients in another network. They are told only the brokers'
+    /// external addresses [default: no such port]
+    #[arg(long, env = "THALWEG_KAFKA_EXTERNAL_LISTEN", value_name = "HOST:PORT", requires_all = ["kafka_listen", "kafka_external_advertise"])]
+    pub kafka_external_listen: Option<HostPort>,
+    /// Address that Kafka's clients use to reach --kafka-external-listen
+    #[arg(
+        long,
+        env = "THALWEG_KAFKA_EXTERNAL_ADVERTISE",
+        value_name = "HOST:PORT",
+        requires = "kafka_external_listen"
+    )]
+    pub kafka_external_advertise: Option<HostPort>,
     /// Whether a topic is created when one of Kafka's clients asks for it
     #[arg(long, env = "THALWEG_KAFKA_AUTO_CREATE_TOPICS", value_name = "BOOL", default_value_t = false, action = clap::ArgAction::Set, value_parser = clap::builder::BoolishValueParser::new())]
     pub kafka_auto_create_topics: bool,

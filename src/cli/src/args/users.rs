@@ -19,6 +19,7 @@ pub enum UserCommand {
     #[command(after_help = "Examples:
   thalweg user create alice                                asks for the password
   thalweg user create alice --password-file password.txt
+  thalweg user create billing --scram                      also for Kafka's clients with SCRAM
 
 A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no password: give them a token.")]
     Create {
@@ -27,6 +28,10 @@ A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no
         user: Principal,
         #[command(flatten)]
         password: PasswordArgs,
+        /// Let Kafka's clients log in with SCRAM too. Use a long, random password: the stored keys are much easier to
+        /// attack than the usual hash
+        #[arg(long)]
+        scram: bool,
     },
     /// List the users who have passwords
     #[command(visible_alias = "ls")]
@@ -39,6 +44,12 @@ A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no
         user: Principal,
         #[command(flatten)]
         password: PasswordArgs,
+        /// Let Kafka's clients log in with SCRAM too [default: as before]
+        #[arg(long)]
+        scram: bool,
+        /// Remove the user's keys for SCRAM
+        #[arg(long, conflicts_with = "scram")]
+        no_scram: bool,
     },
     /// Replace your own password. Your logins end
     #[command(after_help = "Examples:

@@ -323,19 +323,6 @@ pub(super) fn coordinator_start_error(error: CoordinatorStart) -> CliError {
     }
 }
 
-/// Resolves `--kafka-listen`. Refuses it with access control, because that port would let everybody in.
-async fn resolve_kafka(
-    listen: &HostPort,
-    access: &thalweg_broker::AccessConfig,
-) -> Result<SocketAddr, CliError> {
-    if access.mode != thalweg_broker::AccessMode::Off {
-        return Err(CliError::usage(
-            "--kafka-listen needs --access-control off, because Kafka's protocol has no authentication here yet",
-        ));
-    }
-    resolve("--kafka-listen", listen).await
-}
-
 /// Prints where a broker serves Kafka's protocol, if it does.
 fn print_kafka_address(broker: &thalweg_broker::BrokerHandle) {
     if let Some(address) = broker.kafka_listen_addr() {

@@ -32,19 +32,20 @@ async fn or_interrupted(command: impl Future<Output = Result<(), CliError>>) -> 
 async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
     let admin = async || connect(global).await.map(|client| client.admin());
     match args.command {
-        UserCommand::Create { user, password: from } => {
+        UserCommand::Create { user, password: from, scram } => {
             let admin = admin().await?;
             let password = password(&from, Ask::New).await?;
-            admin.create_user(user.as_str(), &password).await.map_err(failed)?;
+            admin.create_user_with_scram(user.as_str(), &password, scram).await.map_err(failed)?;
             say(global, &format!("created {user}"))
         }
         UserCommand::ChangePassword { user, password, new_password_file } => {
             change_password(global, user, &password, new_password_file).await
         }
-        UserCommand::SetPassword { user, password: from } => {
+        UserCommand::SetPassword { user, password: from, scram, no_scram } => {
             let admin = admin().await?;
             let password = password(&from, Ask::New).await?;
-            admin.set_password(user.as_str(), &password).await.map_err(failed)?;
+            let scram = (scram || no_scram).then_some(scram);
+            admin.set_password_with_scram(user.as_str(), &password, scram).await.map_err(failed)?;
             say(global, &format!("{user} has a new password"))
         }
         UserCommand::Delete { users } => {
@@ -66,15 +67,19 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
             let users = admin().await?.list_users().await.map_err(failed)?;
             match global.output {
                 OutputFormat::Text => {
-                    let header = ["USER", "PASSWORD-AGE", "LOGINS"];
+                    let header = ["USER", "PASSWORD-AGE", "LOGINS", "SCRAM"];
                     let mut rows = vec![header.map(str::to_owned).to_vec()];
                     let age =
                         |user: &proto::UserDescription| between(Timestamp(user.password_set_at_ms), now());
-                    rows.extend(
-                        users.iter().map(|user| {
-                            vec![user.principal.clone(), age(user), user.login_count.to_string()]
-                        }),
-                    );
+                    rows.extend(users.iter().map(|user| {
+                        let scram = if user.scram.is_empty() { "no" } else { "yes" };
+                        vec![
+                            user.principal.clone(),
+                            age(user),
+                            user.login_count.to_string(),
+                            scram.to_owned(),
+                        ]
+                    }));
                     print_lines(table(&rows))
                 }
                 OutputFormat::Json => print_json(&users.iter().map(user_json).collect()),
@@ -88,6 +93,7 @@ fn user_json(user: &proto::UserDescription) -> Value {
         "principal": user.principal,
         "password_set_at": user.password_set_at_ms,
         "logins": user.login_count,
+        "scram": Vec::from_iter(user.scram.iter().map(|keys| &keys.mechanism)),
     })
 }
 

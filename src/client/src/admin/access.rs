@@ -53,8 +53,18 @@ impl Admin {
 
     /// Creates a user with a password of 8 to 1,024 bytes. `principal` is for example `user:alice`.
     pub async fn create_user(&self, principal: &str, password: &str) -> Result<(), ClientError> {
+        self.create_user_with_scram(principal, password, false).await
+    }
+
+    /// Like [`create_user`](Self::create_user). With `scram`, Kafka's clients can also log in with SCRAM.
+    pub async fn create_user_with_scram(
+        &self,
+        principal: &str,
+        password: &str,
+        scram: bool,
+    ) -> Result<(), ClientError> {
         let (principal, password) = (principal.to_owned(), password.to_owned());
-        call!(self.create_user(proto::CreateUserRequest { principal, password })).map(drop)
+        call!(self.create_user(proto::CreateUserRequest { principal, password, scram })).map(drop)
     }
 
     /// Lists the users who have passwords.
@@ -64,8 +74,19 @@ impl Admin {
 
     /// Changes the password of a user. The user's logins and their open streams end.
     pub async fn set_password(&self, principal: &str, password: &str) -> Result<(), ClientError> {
+        self.set_password_with_scram(principal, password, None).await
+    }
+
+    /// Like [`set_password`](Self::set_password). `scram` says whether Kafka's clients can log in with SCRAM from now
+    /// on. `None` does not change that.
+    pub async fn set_password_with_scram(
+        &self,
+        principal: &str,
+        password: &str,
+        scram: Option<bool>,
+    ) -> Result<(), ClientError> {
         let (principal, password) = (principal.to_owned(), password.to_owned());
-        call!(self.set_password(proto::SetPasswordRequest { principal, password })).map(drop)
+        call!(self.set_password(proto::SetPasswordRequest { principal, password, scram })).map(drop)
     }
 
     /// Removes the password of a user. The user's logins and their open streams end. Other tokens, access

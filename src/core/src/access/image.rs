@@ -4,7 +4,7 @@ use super::logins::Logins;
 use super::{
     AccessRule, AccessRules, Decision, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS,
     MAX_QUOTAS, MAX_ROLE_MEMBERS, MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE,
-    Operation, Principal, Quota, Resource, Restoring, RoleMember, Token, TokenId, User,
+    Operation, Principal, Quota, Resource, Restoring, RoleMember, ScramChange, Token, TokenId, User,
 };
 use crate::metadata::Refusal;
 use crate::{ErrorCode, MetadataVersion};
@@ -37,6 +37,9 @@ pub enum AccessChange {
     RemoveUser(Principal),
     /// Adds the token of a user who has logged in.
     AddLogin(Login),
+    /// Sets or removes a user's keys for one mechanism of SCRAM, and ends the user's logins. The first keys create
+    /// the user, and the user ends with the last ones.
+    SetScram(ScramChange),
 }
 
 impl AccessChange {
@@ -51,7 +54,18 @@ impl AccessChange {
             AccessChange::RemoveToken(_) => Vec::new(),
             AccessChange::SetQuota(quota) => vec![&quota.principal],
             AccessChange::AddUser(user) | AccessChange::SetPassword(user) => vec![&user.principal],
-            AccessChange::RemoveUser(principal) => vec![principal],
+            AccessChange::RemoveUser(principal) | AccessChange::SetScram(ScramChange { principal, .. }) => {
+                vec![principal]
+            }
+        }
+    }
+
+    /// Whether the change needs feature level 10.
+    pub fn is_for_kafka(&self) -> bool {
+        match self {
+            AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule) => !rule.operation.has_effect(),
+            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => !user.scram.is_empty(),
+            change => matches!(change, AccessChange::SetScram(_)),
         }
     }
 
@@ -316,9 +330,22 @@ impl AccessImage {
                 }
                 self.logins.end_all_of(principal);
             }
+            AccessChange::SetScram(change) => {
+                if !change.principal.is_user() {
+                    return invalid("principal", "only a user can have a password: user:NAME".to_owned());
+                }
+                let before = self.users.get(&change.principal).map(|user| &**user);
+                if before.and_then(|user| user.keys(change.mechanism)) != change.keys.as_ref() {
+                    match User::with_keys(before, change) {
+                        Some(user) => self.users.insert(change.principal.clone(), Arc::new(user)),
+                        None => self.users.remove(&change.principal),
+                    };
+                    self.logins.end_all_of(&change.principal);
+                }
+            }
             AccessChange::AddLogin(Login { token, salt }) => {
                 let user = self.users.get(&token.principal);
-                if user.is_none_or(|user| user.password.salt != *salt) {
+                if user.is_none_or(|user| user.salt() != *salt) {
                     let message = "the password was changed during the login";
                     return Err(Refusal::new(ErrorCode::Unauthenticated, message));
                 }

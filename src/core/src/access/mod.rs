@@ -18,6 +18,7 @@ mod reader;
 mod restore;
 mod rule;
 mod rules;
+mod scram;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -33,6 +34,7 @@ pub use reader::Reader;
 pub use restore::{AccessRestore, AccessStamp, BEING_RESTORED, Restoring, SET_ASIDE_ACCESS};
 pub use rule::{AccessRule, Operation, PatternType, Resource, ResourceType, RoleMember};
 pub use rules::{AccessRules, Decision};
+pub use scram::{SCRAM_ITERATIONS, SaltedPassword, ScramChange, ScramKeys, ScramMechanism};
 pub use text::{OperationError, ResourcePattern, ResourcePatternError};
 pub use token::{Token, TokenId, TokenIdError, bearer_token, token_id, token_text};
 pub use user::{Login, PasswordHash, User};

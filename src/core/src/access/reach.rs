@@ -96,7 +96,8 @@ impl AccessImage {
         for pattern in patterns {
             let exists = |operation: &Operation| {
                 *operation != Operation::All
-                    && (*operation != Operation::Operate || pattern.kind == ResourceType::Cluster)
+                    && operation.has_effect()
+                    && (!operation.is_for_cluster() || pattern.kind == ResourceType::Cluster)
             };
             let is_missing = |operation: &Operation| {
                 rules.allows_pattern(others, *operation, &pattern)

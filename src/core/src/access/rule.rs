@@ -27,11 +27,15 @@ pub enum Operation {
     AlterConfigs,
     /// Run the cluster: drain brokers, move partitions and elect leaders.
     Operate,
+    /// Has no effect. Kafka's tools store rules with it.
+    IdempotentWrite,
+    /// Has no effect. Kafka's tools store rules with it.
+    ClusterAction,
 }
 
 impl Operation {
     /// All operations, in the order in which they are listed.
-    pub const EACH: [Operation; 10] = [
+    pub const EACH: [Operation; 12] = [
         Operation::All,
         Operation::Read,
         Operation::Write,
@@ -42,7 +46,19 @@ impl Operation {
         Operation::DescribeConfigs,
         Operation::AlterConfigs,
         Operation::Operate,
+        Operation::IdempotentWrite,
+        Operation::ClusterAction,
     ];
+
+    /// Whether only the cluster has this operation.
+    pub const fn is_for_cluster(self) -> bool {
+        matches!(self, Operation::Operate) || !self.has_effect()
+    }
+
+    /// Whether anything needs this operation.
+    pub const fn has_effect(self) -> bool {
+        !matches!(self, Operation::IdempotentWrite | Operation::ClusterAction)
+    }
 
     /// The operations that are allowed to everyone who is allowed this one. A denial implies nothing.
     pub const fn implies(self) -> &'static [Operation] {
@@ -69,6 +85,8 @@ impl Operation {
             Operation::DescribeConfigs => "describe-configs",
             Operation::AlterConfigs => "alter-configs",
             Operation::Operate => "operate",
+            Operation::IdempotentWrite => "idempotent-write",
+            Operation::ClusterAction => "cluster-action",
         }
     }
 }
@@ -167,6 +185,9 @@ impl AccessRule {
         }
         if !is_cluster && self.operation == Operation::Operate {
             return Some("only the cluster can be operated".to_owned());
+        }
+        if !is_cluster && self.operation.is_for_cluster() {
+            return Some(format!("only the cluster has the operation {}", self.operation));
         }
         if !is_cluster && self.name.is_empty() {
             return Some("name the resource, or * for all".to_owned());

@@ -168,8 +168,8 @@ fn a_token_has_one_owner_and_can_be_removed() {
 }
 
 fn user(name: &str, salt: u8) -> User {
-    let password = PasswordHash { salt: [salt; 16], hash: [1; 32] };
-    User { principal: Principal::user(name).unwrap(), password, changed: Timestamp(5) }
+    let password = Some(PasswordHash { salt: [salt; 16], hash: [1; 32] });
+    User { principal: Principal::user(name).unwrap(), password, changed: Timestamp(5), scram: Vec::new() }
 }
 
 /// A login of a user whose password has this salt. The token is valid for 100 ms.
@@ -260,7 +260,7 @@ fn a_new_password_and_the_end_of_a_user_end_the_logins() {
 
 #[test]
 fn the_hash_of_a_password_is_not_in_debug_output() {
-    assert!(format!("{:?}", user("a", 1)).contains("password: PasswordHash,"));
+    assert!(format!("{:?}", user("a", 1)).contains("password: Some(PasswordHash),"));
 }
 
 #[test]
@@ -333,7 +333,7 @@ pub(super) fn names() -> impl Strategy<Value = String> {
 }
 
 fn of_topics() -> Vec<Operation> {
-    Operation::EACH.into_iter().filter(|operation| *operation != Operation::Operate).collect()
+    Operation::EACH.into_iter().filter(|operation| !operation.is_for_cluster()).collect()
 }
 
 pub(super) fn rules() -> impl Strategy<Value = AccessRule> {

@@ -104,6 +104,12 @@ mod tests {
         }
         assert_eq!("reading".parse::<Operation>(), Err(OperationError));
         let listed = OperationError.to_string();
-        assert!(Operation::EACH.iter().all(|known| listed.contains(known.as_str())), "{listed}");
+        assert!(
+            Operation::EACH
+                .iter()
+                .filter(|known| known.has_effect())
+                .all(|known| listed.contains(known.as_str())),
+            "{listed}"
+        );
     }
 }

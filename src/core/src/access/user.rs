@@ -1,6 +1,6 @@
 //! [`User`]: a person who logs in with a password. The password itself is never stored.
 
-use super::{Principal, Token};
+use super::{Principal, ScramChange, ScramKeys, ScramMechanism, Token};
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -27,10 +27,43 @@ impl fmt::Debug for PasswordHash {
 pub struct User {
     /// The name: `user:NAME`.
     pub principal: Principal,
-    /// The hash of the password.
-    pub password: PasswordHash,
+    /// The hash of the password. `None` if only keys for SCRAM were given.
+    pub password: Option<PasswordHash>,
+    /// The keys for SCRAM, at most one set for each mechanism.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scram: Vec<ScramKeys>,
     /// When the password was set.
     pub changed: Timestamp,
+}
+
+impl User {
+    /// The keys for a mechanism.
+    pub fn keys(&self, mechanism: ScramMechanism) -> Option<&ScramKeys> {
+        self.scram.iter().find(|keys| keys.mechanism == mechanism)
+    }
+
+    /// A value that changes with the password: the salt of its hash, or the salts of its keys.
+    pub fn salt(&self) -> [u8; 16] {
+        let mut folded = [0; 16];
+        for (at, byte) in self.scram.iter().flat_map(|keys| &keys.salt).enumerate() {
+            folded[at % 16] ^= byte;
+        }
+        self.password.as_ref().map_or(folded, |password| password.salt)
+    }
+
+    /// A user after a change of keys; `None` if no way to log in is left. `before` is `None` for a new user.
+    ///
+    /// The hash of the password is dropped. Otherwise the old password would stay valid after it was replaced or
+    /// removed with Kafka's tools.
+    pub(super) fn with_keys(before: Option<&User>, change: &ScramChange) -> Option<User> {
+        let others =
+            before.iter().flat_map(|user| &user.scram).filter(|keys| keys.mechanism != change.mechanism);
+        let mut scram = Vec::from_iter(others.chain(&change.keys).cloned());
+        scram.sort_by_key(|keys| keys.mechanism);
+        let user =
+            User { principal: change.principal.clone(), password: None, scram, changed: change.changed };
+        Some(user).filter(|user| !user.scram.is_empty())
+    }
 }
 
 /// The token of a user who has logged in.

@@ -139,7 +139,7 @@ catalogue! {
         "The number of replicas that must be in sync for an acks=all append to be accepted.";
     "preallocate" Kind::Bool, None, "false",
         Bool(flag) => config { config.preallocate = flag },
-        "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed.";
+        "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, none is reserved.";
     "retention.bytes" or_minus_one(0, "no limit"), Bytes, "-1",
         Int(number) => config { config.retention_bytes = unless_negative(number).map(|number| number as u64) },
         "The maximum size of a partition. When it is exceeded, the oldest segments are deleted.";

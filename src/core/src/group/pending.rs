@@ -22,12 +22,27 @@ pub struct PendingOffset {
     pub producer_id: ProducerId,
     /// The producer epoch of the transaction.
     pub producer_epoch: ProducerEpoch,
+    /// Set if the transaction may end without a new epoch. Its marker then has a higher number than this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_marker: Option<i32>,
     /// The offset.
     pub offset: CommittedOffset,
     /// Whether the partition has got another committed offset since. Not stored, because the order of the
     /// records in the log tells it.
     #[serde(skip)]
     pub is_superseded: bool,
+}
+
+impl PendingOffset {
+    /// Whether a marker of its producer decides about it. If its own marker was lost, it waits for that outcome.
+    fn is_ended_by(&self, marker: &EndMarker) -> bool {
+        let distance = i32::from(marker.producer_epoch.get()) - i32::from(self.producer_epoch.get());
+        let is_own = match marker.number() {
+            Some(number) => distance == 0 && self.last_marker.is_some_and(|last| number > last),
+            None => distance == 1,
+        };
+        is_own || (distance > 0 && (self.is_superseded || planted(Bug::NextMarkerDecides)))
+    }
 }
 
 /// The pending offsets of a group, by partition and by producer.
@@ -174,10 +189,7 @@ impl Group {
         let mut changes = Vec::new();
         for at in self.pending.producers.get(&marker.producer_id).into_iter().flatten() {
             let Some(pending) = self.pending.get(at) else { continue };
-            // The marker has the epoch after its transaction. Offsets with a still older epoch belong to a
-            // transaction whose marker was lost, and wait for its outcome.
-            let distance = i32::from(marker.producer_epoch.get()) - i32::from(pending.producer_epoch.get());
-            if distance < 1 || (distance > 1 && !pending.is_superseded && !planted(Bug::NextMarkerDecides)) {
+            if !pending.is_ended_by(marker) {
                 continue;
             }
             let offset = match (self.offsets.get(at), pending.offset.topic) {

@@ -322,6 +322,7 @@ mod tests {
             producer_epoch: ProducerEpoch(3),
             offset: CommittedOffset { topic: Some(TopicId([9; 16])), ..committed },
             is_superseded: false,
+            last_marker: None,
         };
         let changes = [
             offset().change,

@@ -29,6 +29,8 @@ struct Stored {
     committed: bool,
     coordinator_epoch: i32,
     at: Timestamp,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_epoch: bool,
 }
 
 /// Encodes the key and the value of a record. `None` deletes the record of the producer.
@@ -41,6 +43,7 @@ pub fn encode_transaction_end(id: ProducerId, end: Option<&TransactionEnd>) -> (
             committed: marker.outcome == Outcome::Commit,
             coordinator_epoch: marker.coordinator_epoch,
             at: *at,
+            keeps_epoch: marker.keeps_epoch,
         })
     });
     (key, value)
@@ -67,6 +70,7 @@ pub fn decode_transaction_end(
             producer_epoch: stored.producer_epoch,
             outcome: if stored.committed { Outcome::Commit } else { Outcome::Abort },
             coordinator_epoch: stored.coordinator_epoch,
+            keeps_epoch: stored.keeps_epoch,
         },
         at: stored.at,
     };
@@ -82,8 +86,13 @@ mod tests {
     fn a_transaction_end_decodes_to_the_same_value_and_other_readers_skip_it() {
         let producer_id = ProducerId(i64::MAX);
         for outcome in [Outcome::Commit, Outcome::Abort] {
-            let marker =
-                EndMarker { producer_id, producer_epoch: ProducerEpoch(7), outcome, coordinator_epoch: 3 };
+            let marker = EndMarker {
+                producer_id,
+                producer_epoch: ProducerEpoch(7),
+                outcome,
+                coordinator_epoch: 3,
+                keeps_epoch: false,
+            };
             let end = TransactionEnd { marker, at: Timestamp(5) };
             let (key, value) = encode_transaction_end(producer_id, Some(&end));
             let value = value.unwrap();

@@ -46,6 +46,10 @@ pub const OWNERS_LEVEL: u16 = 8;
 /// The first feature level with ports for Kafka's protocol, and with its classic groups.
 pub const KAFKA_LEVEL: u16 = 9;
 
+/// The first feature level with transactions over Kafka's protocol, with keys for SCRAM, and with the operations
+/// that only Kafka has.
+pub const SECURE_KAFKA_LEVEL: u16 = 10;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -58,6 +62,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "access rules, roles, tokens, passwords and quotas are restored from what brokers have",
     "producer ids belong to a principal; the right to operate; groups of identity providers as roles; names with spaces",
     "brokers can have a port for Kafka's protocol",
+    "transactions over Kafka's protocol; passwords for SCRAM; rules with the operations that only Kafka has",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -146,6 +151,11 @@ impl Command {
             Command::UnregisterCoordinator(_) | Command::RenewShardLease(_) => 2,
             Command::BeginLeadership(_) | Command::Recovery(_) => 3,
             Command::HandOverPartitions(_) => HAND_OVER_LEVEL,
+            Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
+                if changes.iter().any(AccessChange::is_for_kafka) =>
+            {
+                SECURE_KAFKA_LEVEL
+            }
             Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
                 if !changes.iter().all(AccessChange::is_plain) =>
             {

@@ -41,11 +41,19 @@ pub struct EndMarker {
     /// How the transaction ends.
     pub outcome: Outcome,
     /// The epoch of the coordinator that ended the transaction. The partition refuses a marker with an older
-    /// epoch than the last marker of the same producer had.
+    /// epoch than the last marker of the same producer had. It is the marker's number if that is higher (see
+    /// [`SharedEpoch`](super::SharedEpoch)).
     pub coordinator_epoch: i32,
+    /// Whether the transaction had `producer_epoch` too. The batch does not store this.
+    pub keeps_epoch: bool,
 }
 
 impl EndMarker {
+    /// The marker's number, if that is needed to tell it from other markers with its epoch.
+    pub fn number(&self) -> Option<i32> {
+        self.keeps_epoch.then_some(self.coordinator_epoch)
+    }
+
     /// Encodes the marker as a batch of [`MARKER_BYTES`], with base offset 0 and without a leader epoch.
     pub fn encode(&self, now: Timestamp) -> Bytes {
         let kind = match self.outcome {
@@ -101,6 +109,7 @@ impl EndMarker {
             producer_epoch: header.producer_epoch,
             outcome,
             coordinator_epoch: i32::from_be_bytes(*coordinator_epoch),
+            keeps_epoch: false,
         })
     }
 }
@@ -143,6 +152,7 @@ mod tests {
             producer_epoch: ProducerEpoch(8),
             outcome,
             coordinator_epoch: 5,
+            keeps_epoch: false,
         }
     }
 

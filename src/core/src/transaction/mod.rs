@@ -7,23 +7,27 @@
 //!     │ init_producer        └──────────────────────────── join ──────────────────────────────────────┘ │
 //!     └─────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Only Kafka's newest protocol is supported (KIP-890): every transaction has its own producer epoch. The
-//! decision about a transaction raises the epoch, the markers carry the new one, and the next transaction
-//! uses it. So each late request of an ended transaction has an older epoch.
+//! Usually every transaction has its own producer epoch (KIP-890). The decision about a transaction raises the
+//! epoch, the markers carry the new one, and the next transaction uses it. So each late request of an ended
+//! transaction has an older epoch. Producers with Kafka's older protocol keep their epoch: see [`SharedEpoch`].
 
 mod history;
 mod marker;
 pub mod records;
 pub mod requests;
+mod shared_epoch;
 pub mod state;
 #[cfg(test)]
 mod tests;
+mod write;
 
 pub use crate::group::TransactionalId;
 pub use history::History;
 pub use marker::{EndMarker, MARKER_BYTES, Outcome};
 pub use records::TransactionRecord;
 pub use requests::{Answer, Decision, Init, Join};
+pub use shared_epoch::{InSharedEpoch, SharedEpoch};
 pub use state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
+pub use write::{TransactionalBatch, TransactionalWrite};

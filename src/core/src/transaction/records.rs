@@ -7,6 +7,7 @@
 use super::TransactionalId;
 use super::history::History;
 use super::marker::Outcome;
+use super::shared_epoch::SharedEpoch;
 use super::state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
@@ -36,6 +37,8 @@ mod tag {
     /// For each run: producer id, first epoch, and one byte that is 1 for commits.
     pub(super) const HISTORY: usize = 1_004;
     pub(super) const RECREATED_TOPIC: usize = 1_005;
+    /// Producer id, epoch, the two numbers of markers, and one byte that is 1 for a commit.
+    pub(super) const SHARED_EPOCH: usize = 1_006;
     /// A tag of each topic.
     pub(super) const TOPIC_ID: usize = 1_000;
 }
@@ -145,7 +148,7 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
     let (previous, next) = (metadata.last.id, metadata.next_producer_id);
     put(tag::PREVIOUS_PRODUCER_ID, &previous.get().to_be_bytes(), previous == ProducerId::NONE);
     put(tag::NEXT_PRODUCER_ID, &next.get().to_be_bytes(), next == ProducerId::NONE);
-    put(tag::CLIENT_TRANSACTION_VERSION, &CLIENT_TRANSACTION_VERSION.to_be_bytes(), false);
+    put(tag::CLIENT_TRANSACTION_VERSION, &CLIENT_TRANSACTION_VERSION.to_be_bytes(), metadata.keeps_epoch());
     let last_epoch = metadata.last.epoch;
     put(tag::LAST_EPOCH, &last_epoch.get().to_be_bytes(), last_epoch == ProducerEpoch::NONE);
     put(tag::EPOCH_CHANGE, &(metadata.change as i8).to_be_bytes(), metadata.change == EpochChange::TakenOver);
@@ -164,6 +167,12 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
     put(tag::HISTORY, &history, history.is_empty());
     if let Some(topic) = &metadata.recreated {
         put(tag::RECREATED_TOPIC, topic.as_str().as_bytes(), false);
+    }
+    if let Some(SharedEpoch { who, last_marker, outcome, same_after }) = metadata.shared {
+        let (id, epoch) = (who.id.get().to_be_bytes(), who.epoch.get().to_be_bytes());
+        let is_commit = [u8::from(outcome == Outcome::Commit)];
+        let fields = [&id[..], &epoch, &last_marker.to_be_bytes(), &same_after.to_be_bytes(), &is_commit];
+        put(tag::SHARED_EPOCH, &fields.concat(), false);
     }
     put_varint(to, count);
     to.extend(tags);
@@ -196,6 +205,7 @@ fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordError> {
         earlier: None,
         recreated: None,
         history: History::default(),
+        shared: None,
         topic_ids,
         timeout_ms,
         state,
@@ -289,6 +299,15 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
                     runs.push((first, if is_commit == 1 { Outcome::Commit } else { Outcome::Abort }));
                 }
                 metadata.history = History::of(runs);
+            }
+            tag::SHARED_EPOCH => {
+                let id = ProducerId(i64::from_be_bytes(value.take()?));
+                metadata.shared = Some(SharedEpoch {
+                    who: ProducerIdentity { id, epoch: ProducerEpoch(i16::from_be_bytes(value.take()?)) },
+                    last_marker: i32::from_be_bytes(value.take()?),
+                    same_after: i32::from_be_bytes(value.take()?),
+                    outcome: if value.take()? == [1] { Outcome::Commit } else { Outcome::Abort },
+                });
             }
             tag::RECREATED_TOPIC => metadata.recreated = TopicName::new(value.text_of(len)?).ok(),
             _ => {}

@@ -11,7 +11,7 @@ use super::state::{
 };
 use crate::metadata::command::Refusal;
 use crate::planted::{Bug, planted};
-use crate::{ErrorCode, MetadataVersion, ProducerId, Timestamp};
+use crate::{ErrorCode, LeaseEpoch, MetadataVersion, ProducerId, Timestamp};
 
 /// What a call changes, and how it is answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,6 +99,9 @@ pub fn init_producer(known: Option<&TransactionMetadata>, init: Init, now: Times
             Ok(Decision { next: Some(TransactionMetadata { timeout_ms, ..next }), ..WAIT })
         }
         TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
+            if named.is_none() && known.has_many_markers() {
+                return changed(TransactionMetadata::new(fresh, timeout_ms, now));
+            }
             let mut next = known.with_next_epoch(TransactionState::Empty, change, fresh, now);
             if named.is_none() && fresh.has_owner() && !known.producer.id.has_owner() {
                 // Anybody could write with the old id outside of transactions.
@@ -136,12 +139,44 @@ fn with_fresh_id(known: &TransactionMetadata, fresh: ProducerId, now: Timestamp)
 pub struct Join {
     /// The identity of the transaction's producer.
     pub who: ProducerIdentity,
-    /// The partitions. At least one.
+    /// The partitions. At least one, unless they are only verified.
     pub partitions: TransactionPartitions,
     /// The ids of their topics. An older sender tells none.
     pub topic_ids: TopicIds,
     /// The metadata in which the sender found the partitions.
     pub metadata_version: MetadataVersion,
+}
+
+impl Join {
+    /// Whether all of its partitions are among these.
+    pub fn is_in(&self, partitions: &TransactionPartitions) -> bool {
+        self.partitions
+            .iter()
+            .all(|(topic, some)| partitions.get(topic).is_some_and(|all| some.is_subset(all)))
+    }
+}
+
+/// Like [`join`], but only for partitions that are part of the open transaction. So a late batch does not begin a
+/// transaction that its producer does not know.
+///
+/// Errors: as `join`. `INVALID_TRANSACTION_STATE` also for other partitions.
+pub fn verify(
+    known: Option<&TransactionMetadata>,
+    wanted: &Join,
+    max_bytes: usize,
+    now: Timestamp,
+) -> Decided {
+    let state = existing(known)?;
+    let may_be_in = match state.state.decided() {
+        // The next transaction may have begun without a write.
+        Some(_) => !state.keeps_epoch(),
+        None => state.state == TransactionState::Ongoing && wanted.is_in(&state.partitions),
+    };
+    if state.current() == Some(wanted.who) && !may_be_in {
+        let message = "the partition is not part of an open transaction; add it first";
+        return refuse(ErrorCode::InvalidTransactionState, message);
+    }
+    join(known, wanted, max_bytes, now)
 }
 
 /// Adds partitions to a transaction. The first partition begins it. `max_bytes` is the maximum size of the
@@ -159,10 +194,7 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
     let mut next = match known.state {
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => return Ok(WAIT),
         TransactionState::Ongoing => {
-            let is_in = partitions.iter().all(|(topic, partitions)| {
-                known.partitions.get(topic).is_some_and(|joined| partitions.is_subset(joined))
-            });
-            if is_in && *metadata_version <= known.metadata_version {
+            if join.is_in(&known.partitions) && *metadata_version <= known.metadata_version {
                 return unchanged(*who);
             }
             known.clone()
@@ -230,6 +262,44 @@ pub fn end(
             let next = known.with_next_epoch(state, change, fresh, now);
             changed(TransactionMetadata { started_at: now, ..next })
         }
+    }
+}
+
+/// Commits or aborts a transaction whose producer keeps its epoch. `open_after` is what
+/// [`last_marker`](TransactionMetadata::last_marker) was while it was open, or negative. `lease` is that of the
+/// shard's owner.
+///
+/// Errors: as [`end`]. `CONCURRENT_TRANSACTIONS` if another transaction is open by now. `INVALID_TRANSACTION_STATE` also if no transaction is open, unless the last one had this
+/// outcome.
+pub fn end_in_epoch(
+    known: Option<&TransactionMetadata>,
+    who: ProducerIdentity,
+    outcome: Outcome,
+    fresh: ProducerId,
+    (open_after, lease): (i32, LeaseEpoch),
+    now: Timestamp,
+) -> Decided {
+    let state = existing(known)?;
+    let is_late = open_after < state.shared.map_or(0, |shared| shared.last_marker);
+    if is_late && state.state == TransactionState::Ongoing && state.producer == who {
+        return refuse(
+            ErrorCode::ConcurrentTransactions,
+            "another transaction has begun since the call was made",
+        );
+    }
+    // Without a number for the marker, the epoch must end, and the producer must start again.
+    if state.current() != Some(who) || state.last_marker(lease) == i32::MAX {
+        return end(known, who, outcome, fresh, now);
+    }
+    let last = state.shared.filter(|_| state.keeps_epoch()).map(|shared| shared.outcome);
+    match (state.state, last) {
+        (TransactionState::Ongoing, _) => changed(state.decide_in_epoch(outcome, lease, now)),
+        (_, Some(last)) if last == outcome => unchanged(who),
+        (_, Some(_)) => {
+            refuse(ErrorCode::InvalidTransactionState, "the last transaction has the other outcome")
+        }
+        (TransactionState::PrepareCommit | TransactionState::PrepareAbort, None) => Ok(WAIT),
+        (_, None) => refuse(ErrorCode::InvalidTransactionState, "no transaction is open"),
     }
 }
 

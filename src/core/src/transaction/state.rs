@@ -2,6 +2,7 @@
 
 use super::history::History;
 use super::marker::{EndMarker, Outcome};
+use super::shared_epoch::SharedEpoch;
 use crate::{
     LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
     TopicPartition,
@@ -12,7 +13,7 @@ use std::fmt;
 /// The last epoch that a producer can get. The epoch after it is only used for markers.
 pub const LAST_PRODUCER_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
-/// A producer id with one of its epochs. Each transaction has its own.
+/// A producer id with one of its epochs. Usually each transaction has its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerIdentity {
     /// The producer id.
@@ -65,6 +66,14 @@ impl TransactionState {
         TransactionState::CompleteCommit,
         TransactionState::CompleteAbort,
     ];
+
+    /// The state after the decision, until every partition has its marker.
+    pub(super) fn preparing(outcome: Outcome) -> TransactionState {
+        match outcome {
+            Outcome::Commit => TransactionState::PrepareCommit,
+            Outcome::Abort => TransactionState::PrepareAbort,
+        }
+    }
 
     /// The outcome of a transaction whose partitions are getting their markers.
     pub fn decided(self) -> Option<Outcome> {
@@ -139,7 +148,7 @@ pub type TopicIds = BTreeMap<TopicName, TopicId>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionMetadata {
     /// The producer's identity. In `Ongoing` that of the transaction, and in `Prepare*` that of its markers:
-    /// one epoch higher.
+    /// one epoch higher, unless the producer keeps its epoch.
     pub producer: ProducerIdentity,
     /// In `Prepare*`, if the epochs of the producer id are used up: the producer id of the next transaction.
     pub next_producer_id: ProducerId,
@@ -156,6 +165,8 @@ pub struct TransactionMetadata {
     pub recreated: Option<TopicName>,
     /// The outcomes of the epochs that have ended.
     pub history: History,
+    /// The newest epoch in which a transaction has ended without a new epoch.
+    pub shared: Option<SharedEpoch>,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
     /// The state.
@@ -185,6 +196,7 @@ impl TransactionMetadata {
             earlier: None,
             recreated: None,
             history: History::default(),
+            shared: None,
             topic_ids: TopicIds::new(),
             timeout_ms,
             state: TransactionState::Empty,
@@ -289,7 +301,8 @@ impl TransactionMetadata {
             producer_id: self.producer.id,
             producer_epoch: self.producer.epoch,
             outcome: self.state.decided()?,
-            coordinator_epoch: lease.get(),
+            coordinator_epoch: self.last_marker(lease),
+            keeps_epoch: self.keeps_epoch(),
         })
     }
 
@@ -309,10 +322,7 @@ impl TransactionMetadata {
         now: Timestamp,
     ) -> TransactionMetadata {
         let ProducerIdentity { id, epoch } = self.producer;
-        let state = match outcome {
-            Outcome::Commit => TransactionState::PrepareCommit,
-            Outcome::Abort => TransactionState::PrepareAbort,
-        };
+        let state = TransactionState::preparing(outcome);
         let earlier = match self.change {
             EpochChange::Committed => Some((self.last.epoch, Outcome::Commit)),
             EpochChange::Aborted => Some((self.last.epoch, Outcome::Abort)),

@@ -10,6 +10,7 @@ use kafka_wire_core::Uuid;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::ErrorCode as E;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::MemberEpoch;
 use thalweg_core::group::timeouts::REBALANCE_TIMEOUTS;
 use thalweg_proto::{ApiError, v1};
@@ -89,6 +90,7 @@ pub(crate) async fn consumer_heartbeat(
             ..Default::default()
         })),
     });
+    let may_join = call.operations.may(Operation::Read, Resource::group(&request.group_id));
     let answer = call.operations.heartbeat(v1::HeartbeatRequest {
         group_id: request.group_id.into_string(),
         member_id: member_id.clone(),
@@ -104,7 +106,7 @@ pub(crate) async fn consumer_heartbeat(
         Ok(answer) => answer,
         Err(error) => {
             return message!(ConsumerGroupHeartbeatResponse {
-                error_code: code(&error, joins),
+                error_code: code(&error, joins, may_join),
                 error_message: codes::message(&error)
             });
         }
@@ -128,9 +130,11 @@ pub(super) fn uuid(id: &[u8]) -> Uuid {
     id.try_into().map_or(Uuid::ZERO, Uuid::from_bytes)
 }
 
-fn code(error: &ApiError, joins: bool) -> i16 {
+/// `may_join`: the caller has the right for the group.
+fn code(error: &ApiError, joins: bool, may_join: bool) -> i16 {
     match (error.code, error.field.as_deref().unwrap_or_default()) {
         (E::FencedMemberEpoch | E::StaleMemberEpoch, _) => codes::FENCED_MEMBER_EPOCH,
+        (E::PermissionDenied, _) if may_join => codes::TOPIC_AUTHORIZATION_FAILED,
         (E::UnreleasedInstance, _) => codes::UNRELEASED_INSTANCE_ID,
         (E::FencedInstance, _) if joins => codes::UNRELEASED_INSTANCE_ID,
         // The group has members with the classic protocol.

@@ -1,7 +1,8 @@
 //! Groups for administrators: ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
 
 use super::consumer::{NO_TOPIC, uuid};
-use crate::cluster::{broker_of, live, look_up, text};
+use crate::access::authorized_operations;
+use crate::cluster::{OwnShare, text};
 use crate::codes;
 use crate::session::Call;
 use bytes::{Bytes, BytesMut};
@@ -20,14 +21,15 @@ use kafka_wire::{
 use kafka_wire_core::{ApiVersion, EncodeError, StrBytes};
 use std::collections::HashSet;
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Resource;
 use thalweg_core::group::classic::CONSUMER_PROTOCOL_TYPE;
 use thalweg_proto::{ApiError, v1};
 
 /// How many groups of one request are handled at the same time.
 const CONCURRENT_GROUPS: usize = 16;
 
-/// Calls `act` once for each group. The results are in the order of the request.
-async fn for_each<T, F: Future<Output = T>>(
+/// Calls `act` once for each group or transactional id. The results are in the order of the request.
+pub(crate) async fn for_each<T, F: Future<Output = T>>(
     mut groups: Vec<StrBytes>,
     act: impl Fn(StrBytes) -> F,
 ) -> Vec<T> {
@@ -58,20 +60,16 @@ fn protocol_type(of_classic_group: &str) -> StrBytes {
     text(of_classic_group).unwrap_or_else(|| CONSUMER_PROTOCOL_TYPE.into())
 }
 
-/// Admin clients ask all brokers and join the lists, so each broker lists only the groups that it is named for.
 pub(crate) async fn list(call: &Call, request: ListGroupsRequest) -> ListGroupsResponse {
     let answer = match call.operations.list_groups(v1::ListGroupsRequest::default()).await {
         Ok(answer) => answer,
         Err(error) => return message!(ListGroupsResponse { error_code: codes::of_group(&error) }),
     };
-    let live = live(&look_up(call, Some(&[])).await.unwrap_or_default().brokers);
-    let is_own = |group: &&v1::ListedGroup| {
-        broker_of(&live, &group.group_id).is_none_or(|broker| broker.node_id == call.settings.me.get())
-    };
+    let own = OwnShare::of(call).await;
     let passes = |filter: &[StrBytes], value: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };
-    let groups = answer.groups.iter().filter(is_own).map(|group| {
+    let groups = answer.groups.iter().filter(|group| own.has(&group.group_id)).map(|group| {
         let is_classic = is_classic(&group.protocol_type, group.state());
         message!(ListedGroup {
             group_id: group.group_id.as_str().into(),
@@ -100,8 +98,17 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
     let has_messages = call.header.version >= 6;
     let groups = for_each(request.groups, async |group_id| match description(call, &group_id).await {
         Ok(group) => {
-            let member = |member| classic_member(member, group.protocol_type.is_empty());
+            // A caller who may not see all topics does not get the members' own bytes.
+            let is_hidden = |member: &v1::GroupMember| {
+                group.protocol_type == CONSUMER_PROTOCOL_TYPE && member.classic_metadata.is_empty()
+            };
+            let member = |member| classic_member(member, group.protocol_type.is_empty() || is_hidden(member));
             message!(DescribedGroup {
+                authorized_operations: authorized_operations(
+                    call,
+                    request.include_authorized_operations,
+                    Resource::group(&group_id)
+                ),
                 group_id,
                 group_state: state_name(group.state(), true),
                 protocol_type: protocol_type(&group.protocol_type),
@@ -122,7 +129,7 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
     message!(DescribeGroupsResponse { groups: groups.await })
 }
 
-/// `needs_encoding`: the member does not use the classic protocol, so it has sent no bytes.
+/// `needs_encoding`: the description lacks the bytes of the classic protocol.
 fn classic_member(member: &v1::GroupMember, needs_encoding: bool) -> DescribedGroupMember {
     let sent = || (member.classic_metadata.clone(), member.classic_assignment.clone());
     let (member_metadata, member_assignment) =
@@ -185,6 +192,11 @@ pub(crate) async fn describe_consumers(
             return message!(consumers::DescribedGroup { group_id, error_code, error_message });
         };
         message!(consumers::DescribedGroup {
+            authorized_operations: authorized_operations(
+                call,
+                request.include_authorized_operations,
+                Resource::group(&group_id)
+            ),
             group_id,
             group_state: state_name(group.state(), false),
             group_epoch: group.group_epoch,

@@ -7,7 +7,7 @@ mod offsets;
 
 pub(crate) use classic::{heartbeat, join, leave, sync};
 pub(crate) use consumer::{LastMember, consumer_heartbeat};
-pub(crate) use describe::{delete, describe, describe_consumers, list};
+pub(crate) use describe::{delete, describe, describe_consumers, for_each, list};
 pub(crate) use offsets::{commit_offsets, delete_offsets, fetch_offsets};
 
 use crate::session::Call;
@@ -41,6 +41,6 @@ fn new_member_id(call: &Call, instance: Option<&StrBytes>) -> String {
 }
 
 /// A text of the API, where the empty one stands for null.
-fn or_empty(text: Option<&StrBytes>) -> String {
+pub(crate) fn or_empty(text: Option<&StrBytes>) -> String {
     text.map(ToString::to_string).unwrap_or_default()
 }

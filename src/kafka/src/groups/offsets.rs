@@ -3,7 +3,7 @@
 use super::or_empty;
 use crate::codes;
 use crate::fetch::known_epoch;
-use crate::offsets::{ByPartition, is_possible};
+use crate::offsets::{Admitted, ByPartition};
 use crate::session::Call;
 use kafka_wire::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_wire::offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -18,15 +18,19 @@ use kafka_wire::{
 };
 use std::collections::{BTreeMap, HashSet};
 use thalweg_core::ErrorCode;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::v1;
 
 /// The most partitions that one operation may name.
 const MAX_PARTITIONS: usize = 10_000;
 
 /// Names partitions for an operation.
-fn named<'a>(topics: impl Iterator<Item = (&'a str, Vec<i32>)>) -> Vec<v1::TopicPartitions> {
+fn named<'a>(
+    admitted: &Admitted<'_>,
+    topics: impl Iterator<Item = (&'a str, Vec<i32>)>,
+) -> Vec<v1::TopicPartitions> {
     let possible = topics.map(|(topic, mut partitions)| {
-        partitions.retain(|partition| is_possible(topic, *partition));
+        partitions.retain(|partition| admitted.has(topic, *partition));
         v1::TopicPartitions { topic: topic.to_owned(), partitions, ..Default::default() }
     });
     // A topic without partitions would stand for all of them.
@@ -34,8 +38,10 @@ fn named<'a>(topics: impl Iterator<Item = (&'a str, Vec<i32>)>) -> Vec<v1::Topic
 }
 
 pub(crate) async fn commit_offsets(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let refusal = call.operations.check(Operation::Read, Resource::group(&request.group_id)).err();
+    let admitted = Admitted::new(call, Operation::Read, request.topics.iter().map(|topic| &*topic.name));
     let offsets = request.topics.iter().flat_map(|topic| {
-        let possible = topic.partitions.iter().filter(|one| is_possible(&topic.name, one.partition_index));
+        let possible = topic.partitions.iter().filter(|one| admitted.has(&topic.name, one.partition_index));
         possible.map(|one| v1::OffsetToCommit {
             topic: topic.name.to_string(),
             partition: one.partition_index,
@@ -58,18 +64,21 @@ pub(crate) async fn commit_offsets(call: &Call, request: OffsetCommitRequest) ->
     let results = ByPartition::new(answer.await.map(|answer| answer.results), |result| {
         (result.topic, result.partition, result.error, ())
     });
-    let topics = request.topics.into_iter().map(|topic| {
+    let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|one| {
-            let error_code = match results.get(&topic.name, one.partition_index) {
-                _ if !is_possible(&topic.name, one.partition_index) => codes::UNKNOWN_TOPIC_OR_PARTITION,
+            let refusal = refusal
+                .as_ref()
+                .map(codes::of_group)
+                .or_else(|| admitted.refusal(&topic.name, one.partition_index));
+            let error_code = refusal.unwrap_or_else(|| match results.get(&topic.name, one.partition_index) {
                 Ok(Some(())) => codes::NONE,
                 Ok(None) => codes::TOPIC_AUTHORIZATION_FAILED,
                 Err(error) if error.code == ErrorCode::GroupNotEmpty => codes::UNKNOWN_MEMBER_ID,
                 Err(error) => codes::of_group(error),
-            };
+            });
             message!(OffsetCommitResponsePartition { partition_index: one.partition_index, error_code })
         });
-        message!(OffsetCommitResponseTopic { partitions: partitions.collect(), name: topic.name })
+        message!(OffsetCommitResponseTopic { partitions: partitions.collect(), name: topic.name.clone() })
     });
     message!(OffsetCommitResponse { topics: topics.collect() })
 }
@@ -122,10 +131,11 @@ async fn of_group(
     group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    let wanted = group
-        .topics
-        .as_ref()
-        .map(|topics| named(topics.iter().map(|topic| (&*topic.name, topic.partition_indexes.clone()))));
+    let admitted =
+        Admitted::new(call, Operation::Describe, group.topics.iter().flatten().map(|topic| &*topic.name));
+    let wanted = group.topics.as_ref().map(|topics| {
+        named(&admitted, topics.iter().map(|topic| (&*topic.name, topic.partition_indexes.clone())))
+    });
     let count = wanted.iter().flatten().map(|topic| topic.partitions.len()).sum::<usize>();
     let answer = call.operations.fetch_offsets(v1::FetchOffsetsRequest {
         group_id: group.group_id.to_string(),
@@ -155,19 +165,23 @@ async fn of_group(
             found.entry(&offset.topic).or_default().insert(offset.partition, Some(offset));
         }
     }
-    let partition = |(partition_index, offset): (i32, Option<&v1::CommittedOffset>)| {
+    let partition = |topic: &str, (partition_index, offset): (i32, Option<&v1::CommittedOffset>)| {
+        // Kafka answers for a partition that does not exist that it has no offset.
+        let denied = admitted
+            .refusal(topic, partition_index)
+            .filter(|code| *code == codes::TOPIC_AUTHORIZATION_FAILED);
         message!(OffsetFetchResponsePartitions {
             partition_index,
             committed_offset: offset.map_or(-1, |offset| offset.offset),
             committed_leader_epoch: offset.and_then(|offset| offset.leader_epoch).unwrap_or(-1),
             metadata: Some(offset.map_or("", |offset| &offset.metadata).into()),
-            error_code: of_partitions,
+            error_code: denied.filter(|_| error_code == codes::NONE).unwrap_or(of_partitions),
         })
     };
     let topics = found.into_iter().map(|(name, offsets)| {
         message!(OffsetFetchResponseTopics {
             name: name.into(),
-            partitions: offsets.into_iter().map(partition).collect()
+            partitions: offsets.into_iter().map(|one| partition(name, one)).collect()
         })
     });
     message!(OffsetFetchResponseGroup {
@@ -182,26 +196,24 @@ pub(crate) async fn delete_offsets(call: &Call, request: OffsetDeleteRequest) ->
         .topics
         .iter()
         .map(|topic| (&*topic.name, topic.partitions.iter().map(|one| one.partition_index).collect()));
-    let topics = named(wanted);
-    if !topics.is_empty()
-        && let Err(error) = call
-            .operations
-            .delete_offsets(v1::DeleteOffsetsRequest { group_id: request.group_id.to_string(), topics })
-            .await
-    {
+    let admitted = Admitted::new(call, Operation::Read, request.topics.iter().map(|topic| &*topic.name));
+    let (group_id, topics) = (request.group_id.to_string(), named(&admitted, wanted));
+    let deleted = match topics.is_empty() {
+        true => call.operations.check(Operation::Delete, Resource::group(&group_id)),
+        false => {
+            call.operations.delete_offsets(v1::DeleteOffsetsRequest { group_id, topics }).await.map(drop)
+        }
+    };
+    if let Err(error) = deleted {
         return message!(OffsetDeleteResponse { error_code: codes::of_group(&error) });
     }
-    let topics = request.topics.into_iter().map(|topic| {
+    let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|one| {
             let partition_index = one.partition_index;
-            let error_code = if is_possible(&topic.name, partition_index) {
-                codes::NONE
-            } else {
-                codes::UNKNOWN_TOPIC_OR_PARTITION
-            };
+            let error_code = admitted.refusal(&topic.name, partition_index).unwrap_or(codes::NONE);
             message!(OffsetDeleteResponsePartition { partition_index, error_code })
         });
-        message!(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: topic.name })
+        message!(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: topic.name.clone() })
     });
     message!(OffsetDeleteResponse { topics: topics.collect() })
 }

@@ -1,6 +1,6 @@
 //! Settings: DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
-use super::{create_all, invalid_config};
+use super::invalid_config;
 use crate::codes;
 use crate::session::Call;
 use kafka_wire::describe_configs_request::DescribeConfigsResource;
@@ -14,6 +14,7 @@ use kafka_wire::{
     incremental_alter_configs_response,
 };
 use std::collections::{BTreeMap, HashSet};
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::config::{ConfigKey, Kind};
 use thalweg_proto::{ApiError, v1};
 
@@ -114,14 +115,17 @@ pub(crate) async fn describe_configs(
                 .await
                 .map(|entries| entries.into_iter().map(topic_setting).collect()),
             // The empty name stands for settings that were changed for all brokers at run time.
-            BROKER if resource_name.is_empty() => Ok(Vec::new()),
+            BROKER if resource_name.is_empty() => {
+                call.operations.check(Operation::DescribeConfigs, Resource::CLUSTER).map(|()| Vec::new())
+            }
             BROKER => match &of_this_broker {
-                Some(known) => Ok(Vec::clone(known)),
-                None => Ok(of_this_broker.insert(of_broker(call).await).clone()),
+                Some(known) => Result::clone(known),
+                None => of_this_broker.insert(of_broker(call).await).clone(),
             },
             _ => Err(ApiError::invalid("resource_type", "only topics and brokers have settings")),
         };
-        let (error_code, error_message) = codes::of(&found, codes::of_topic);
+        let (error_code, error_message) =
+            codes::of(&found, if resource_type == TOPIC { codes::of_topic } else { codes::of_cluster });
         let mut configs: Vec<DescribeConfigsResourceResult> = found.unwrap_or_default();
         if let Some(keys) = configuration_keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
@@ -164,7 +168,7 @@ fn topic_setting(entry: v1::ConfigEntry) -> DescribeConfigsResourceResult {
 }
 
 /// The settings of a broker by which tools decide what they do.
-async fn of_broker(call: &Call) -> Vec<DescribeConfigsResourceResult> {
+async fn of_broker(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let default = |key: &str| ConfigKey::find(key).map_or("", |key| key.default).to_owned();
     let mut settings = vec![
         ("auto.create.topics.enable", BOOLEAN, call.settings.auto_create_topics.to_string()),
@@ -175,10 +179,7 @@ async fn of_broker(call: &Call) -> Vec<DescribeConfigsResourceResult> {
         ("log.retention.ms", LONG, default("retention.ms")),
         ("message.max.bytes", INT, default("max.message.bytes")),
     ];
-    // Only the controllers know the defaults of new topics. They show them for a topic that is not created.
-    let name = format!("defaults-{:x}", call.operations.random());
-    let tried = create_all(call, vec![v1::NewTopic { name, ..Default::default() }], true).await;
-    for topic in tried.into_values().flatten() {
+    if let Some(topic) = call.operations.topic_defaults().await? {
         settings.push(("default.replication.factor", INT, topic.replication_factor.to_string()));
         settings.push(("num.partitions", INT, topic.partition_count.to_string()));
     }
@@ -192,7 +193,7 @@ async fn of_broker(call: &Call) -> Vec<DescribeConfigsResourceResult> {
             documentation: None,
         })
     };
-    settings.into_iter().map(setting).collect()
+    Ok(settings.into_iter().map(setting).collect())
 }
 
 /// The changes of a topic's settings: the values to set, and the keys to reset.
@@ -209,6 +210,7 @@ async fn alter(
         let message = "only the settings of topics can be changed; a broker has its settings from its flags";
         return Err(ApiError::invalid("resource_type", message));
     }
+    call.check_topic(Operation::AlterConfigs, topic)?;
     let (set, unset) = changes(&of_topic(call, topic).await?)?;
     if set.is_empty() && unset.is_empty() {
         return Ok(());

@@ -18,16 +18,21 @@ use kafka_wire::{
 use kafka_wire_core::Uuid;
 use std::collections::BTreeMap;
 use thalweg_core::ErrorCode;
+use thalweg_core::access::Operation;
 use thalweg_core::config::CATALOGUE;
 use thalweg_proto::{ApiError, v1};
 
 /// Creates topics. Returns the result of each by its name.
 pub(crate) async fn create_all(
     call: &Call,
-    topics: Vec<v1::NewTopic>,
+    mut topics: Vec<v1::NewTopic>,
     validate_only: bool,
 ) -> BTreeMap<String, Result<v1::CreateTopicResult, ApiError>> {
     let mut results = BTreeMap::new();
+    topics.retain(|topic| {
+        let allowed = call.check_topic(Operation::Create, &topic.name);
+        allowed.map_err(|error| results.insert(topic.name.clone(), Err(error))).is_ok()
+    });
     for some in topics.chunks(MAX_TOPICS) {
         match call
             .operations
@@ -129,22 +134,29 @@ pub(crate) async fn delete(call: &Call, request: DeleteTopicsRequest) -> DeleteT
             })),
         }
     }
-    for some in Vec::from_iter(wanted.keys().cloned()).chunks(MAX_TOPICS) {
-        let answer = call
-            .operations
-            .delete_topics(v1::DeleteTopicsRequest { names: some.to_vec(), validate_only: false });
-        let results: Vec<_> = match answer.await {
-            Ok(answer) => {
-                answer.results.into_iter().map(|one| (one.name, codes::outcome(one.error.as_ref()))).collect()
-            }
-            Err(error) => some.iter().map(|name| (name.clone(), Err(error.clone()))).collect(),
-        };
-        responses.extend(results.into_iter().map(|(name, outcome)| {
-            let (error_code, error_message) = codes::of(&outcome, codes::of_topic);
-            let topic_id = wanted.get(&name).copied().unwrap_or(Uuid::ZERO);
-            message!(DeletableTopicResult { name: Some(name.into()), topic_id, error_code, error_message })
-        }));
+    let (mut allowed, mut results) = (Vec::new(), Vec::new());
+    for name in wanted.keys() {
+        match call.check_topic(Operation::Delete, name) {
+            Ok(()) => allowed.push(name.clone()),
+            refused => results.push((name.clone(), refused)),
+        }
     }
+    for some in allowed.chunks(MAX_TOPICS) {
+        match call
+            .operations
+            .delete_topics(v1::DeleteTopicsRequest { names: some.to_vec(), validate_only: false })
+            .await
+        {
+            Ok(answer) => results
+                .extend(answer.results.into_iter().map(|one| (one.name, codes::outcome(one.error.as_ref())))),
+            Err(error) => results.extend(some.iter().map(|name| (name.clone(), Err(error.clone())))),
+        }
+    }
+    responses.extend(results.into_iter().map(|(name, outcome)| {
+        let (error_code, error_message) = codes::of(&outcome, codes::of_topic);
+        let topic_id = wanted.get(&name).copied().unwrap_or(Uuid::ZERO);
+        message!(DeletableTopicResult { name: Some(name.into()), topic_id, error_code, error_message })
+    }));
     message!(DeleteTopicsResponse { responses })
 }
 

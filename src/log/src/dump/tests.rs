@@ -362,6 +362,7 @@ fn with_aborts() -> Vec<u8> {
             producer_epoch: ProducerEpoch(1),
             outcome: Outcome::Abort,
             coordinator_epoch: 5,
+            keeps_epoch: false,
         };
         patch(marker.encode(Timestamp(9)).to_vec(), |header| header.base_offset = Offset(at))
     };

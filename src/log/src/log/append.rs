@@ -6,7 +6,7 @@ use super::producers::{apply, index_entry, marker_in};
 use super::{Appender, Lifecycle, Log, LogMode};
 use crate::config::LogConfig;
 use crate::error::{self, AppendError, StorageError};
-use crate::producer_state::{EndedTransaction, ProducerBatch, SequenceCheck};
+use crate::producer_state::{EndedTransaction, ProducerBatch, SequenceCheck, SharedEpochRules};
 use crate::segment::{Scanned, Segment};
 use std::io::IoSlice;
 use std::iter::Peekable;
@@ -60,7 +60,17 @@ impl Log {
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
-        let Moment { wall, steady: now } = now.into();
+        self.append_with(batch, None, epoch, now.into())
+    }
+
+    /// Like [`Log::append_as_leader`]. A batch with `rules` must be part of a transaction.
+    pub fn append_with(
+        &self,
+        batch: &ValidBatch,
+        rules: Option<SharedEpochRules>,
+        epoch: LeaderEpoch,
+        Moment { wall, steady: now }: Moment,
+    ) -> Result<Appended, AppendError> {
         let config = self.config();
         self.make_room_for_files();
         let mut appender = self.appender();
@@ -73,7 +83,7 @@ impl Log {
         };
         let log_start_offset = self.log_start_offset();
         if let SequenceCheck::Duplicate { base_offset, last_offset, timestamp } =
-            appender.producers.check(&ProducerBatch::from(header))?
+            appender.producers.check_with(&ProducerBatch::from(header), rules)?
         {
             let log_append_time =
                 if log_append_time == Timestamp::NONE { log_append_time } else { timestamp };

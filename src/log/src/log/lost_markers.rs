@@ -22,9 +22,10 @@ impl Log {
         gap: Range<Offset>,
     ) -> Result<Vec<(EndMarker, Timestamp)>, ReadError> {
         let next = self.next_batches(damaged, before, gap.end)?;
-        let mut aborted = HashSet::new();
+        let (mut aborted, mut aborted_in_gap) = (HashSet::new(), HashSet::new());
         let listed = damaged.listed_between(gap.start, Offset(i64::MAX), |entry| {
             aborted.extend((entry.first_offset < gap.start).then_some(entry.producer_id));
+            aborted_in_gap.extend(gap.contains(&entry.last_offset).then_some(entry.first_offset));
         });
         let is_known = listed.is_ok() && damaged.are_aborts_known();
         let appender = self.appender();
@@ -33,6 +34,13 @@ impl Log {
             .filter(|open| {
                 let (id, epoch) = (open.producer_id, i32::from(open.producer_epoch.get()));
                 match next.get(&id) {
+                    // The producer's next transaction may have the same epoch.
+                    _ if open
+                        .current_txn_first_offset
+                        .is_some_and(|first| aborted_in_gap.contains(&first)) =>
+                    {
+                        true
+                    }
                     // A marker has the epoch after its transaction.
                     Some(next) => {
                         i32::from(next.producer_epoch.get()) > epoch + i32::from(next.attributes.is_control())

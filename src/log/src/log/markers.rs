@@ -61,6 +61,20 @@ impl Log {
         })
     }
 
+    /// Like [`Log::append_marker`], but only while the producer has had a transaction open since `first_offset`.
+    pub fn append_missing_marker(
+        &self,
+        marker: &EndMarker,
+        first_offset: Offset,
+        epoch: LeaderEpoch,
+        now: impl Into<Moment>,
+    ) -> Result<Appended, AppendError> {
+        self.append_checked_marker(epoch, now.into(), Flush::Now, |producers| {
+            producers.marker_for(marker.producer_id, first_offset, marker.outcome)?;
+            Ok((*marker, producers.check_marker(marker)?))
+        })
+    }
+
     fn append_checked_marker(
         &self,
         epoch: LeaderEpoch,

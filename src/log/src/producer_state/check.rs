@@ -32,6 +32,17 @@ pub enum MarkerCheck {
     Repeated,
 }
 
+/// How to check a batch of a producer that may have several transactions in one epoch. Its sequences continue from
+/// one to the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SharedEpochRules {
+    /// The number of the producer's last marker when the coordinator confirmed that the partition is part of the
+    /// transaction. Without it, the transaction must be open in the partition.
+    pub confirmed_after: Option<i32>,
+    /// Whether any sequence is accepted if the producer is not known.
+    pub may_start_anywhere: bool,
+}
+
 /// Why a batch or a marker may not be appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SequenceError {
@@ -113,6 +124,12 @@ pub enum SequenceError {
         /// The first offset of the open transaction.
         since: Offset,
     },
+    /// The batch would begin a transaction that may have ended, so that no marker would follow.
+    #[error("producer {producer_id}: a transaction has ended since the batch was admitted; retry")]
+    NotConfirmed {
+        /// The producer.
+        producer_id: ProducerId,
+    },
     /// The partition has as many open transactions as it may have.
     #[error(
         "the partition has {MAX_OPEN_TRANSACTIONS} open transactions; producer {producer_id} cannot begin another"
@@ -168,7 +185,9 @@ impl SequenceError {
             SequenceError::Malformed { .. } | SequenceError::TransactionOpen { .. } => {
                 ErrorCode::InvalidRequest
             }
-            SequenceError::PreviousTransactionOpen { .. } => ErrorCode::ConcurrentTransactions,
+            SequenceError::PreviousTransactionOpen { .. } | SequenceError::NotConfirmed { .. } => {
+                ErrorCode::ConcurrentTransactions
+            }
             SequenceError::TooManyTransactions { .. } => ErrorCode::Throttled,
             SequenceError::StaleCoordinator { .. } => ErrorCode::StaleCoordinatorEpoch,
             SequenceError::NoSuchTransaction { .. } => ErrorCode::InvalidTransactionState,
@@ -230,11 +249,7 @@ pub(super) fn check(
     // Writes inside and outside a transaction may have the same sequences. One is no duplicate of the other.
     let is_same_kind = |known: &&BatchMetadata| entry.is_in_transaction(known) == batch.transactional;
     if same_epoch && let Some(found) = entry.find_batch(first, last).filter(is_same_kind) {
-        return Ok(SequenceCheck::Duplicate {
-            base_offset: found.base_offset(),
-            last_offset: found.last_offset,
-            timestamp: found.timestamp,
-        });
+        return Ok(duplicate(found));
     }
     if let (Some(since), false) = (entry.current_txn_first_offset, same_epoch) {
         return Err(SequenceError::PreviousTransactionOpen { producer_id, since });
@@ -258,7 +273,47 @@ pub(super) fn check(
     }
 }
 
-/// A marker has the epoch after its transaction. So a marker whose epoch is already known was written before.
+/// Like [`check`], for a batch of a transaction with these rules.
+pub(super) fn check_in_shared_epoch(
+    entry: Option<&ProducerEntry>,
+    batch: &ProducerBatch,
+    rules: SharedEpochRules,
+) -> Result<SequenceCheck, SequenceError> {
+    let ProducerBatch { producer_id, producer_epoch: epoch, first_sequence: first, .. } = *batch;
+    let of_epoch = entry.filter(|entry| entry.producer_epoch == epoch);
+    // The batch may be of an earlier transaction.
+    if let Some(found) = of_epoch.and_then(|entry| entry.find_batch(first, batch.last_sequence)) {
+        return Ok(duplicate(found));
+    }
+    let is_open = of_epoch.is_some_and(|entry| entry.current_txn_first_offset.is_some());
+    let is_confirmed = rules
+        .confirmed_after
+        .is_some_and(|last| of_epoch.is_none_or(|entry| entry.coordinator_epoch <= last));
+    if !is_open && !is_confirmed && entry.is_none_or(|entry| entry.producer_epoch <= epoch) {
+        return Err(SequenceError::NotConfirmed { producer_id });
+    }
+    match of_epoch.and_then(ProducerEntry::last_sequence).map(|newest| newest.advance(1)) {
+        Some(expected) if first == expected => Ok(SequenceCheck::Accept),
+        // The epoch may not have begun at 0 here, so a lower sequence is not certainly in the log.
+        Some(expected) => {
+            Err(SequenceError::OutOfOrderSequence { producer_id, epoch, expected, found: first })
+        }
+        None => match check(entry, batch) {
+            Err(SequenceError::OutOfOrderSequence { .. }) if entry.is_none() && rules.may_start_anywhere => {
+                Ok(SequenceCheck::Accept)
+            }
+            checked => checked,
+        },
+    }
+}
+
+fn duplicate(found: &BatchMetadata) -> SequenceCheck {
+    let BatchMetadata { last_offset, timestamp, .. } = *found;
+    SequenceCheck::Duplicate { base_offset: found.base_offset(), last_offset, timestamp }
+}
+
+/// A marker has the epoch after its transaction, or a higher number than all before it. So a marker with a known
+/// epoch and number was written before.
 pub(super) fn check_marker(
     entry: Option<&ProducerEntry>,
     marker: &EndMarker,
@@ -277,10 +332,14 @@ pub(super) fn check_marker(
     let current = entry.producer_epoch;
     // The marker of the open transaction was lost. This one ends a later transaction, whose batches were refused
     // here, and says nothing about the open one.
-    let is_for_later = entry.current_txn_first_offset.is_some() && found.get() - 1 > current.get();
+    let ended_epoch = found.get() - i16::from(!marker.keeps_epoch);
+    let is_for_later = entry.current_txn_first_offset.is_some() && ended_epoch > current.get();
     match found.cmp(&current) {
         Ordering::Greater if is_for_later && !planted(Bug::NextMarkerDecides) => Ok(MarkerCheck::Repeated),
         Ordering::Greater => Ok(MarkerCheck::Append),
+        Ordering::Equal if marker.keeps_epoch && coordinator_epoch > entry.coordinator_epoch => {
+            Ok(MarkerCheck::Append)
+        }
         // The producer's next transaction may have begun since.
         Ordering::Equal => Ok(MarkerCheck::Repeated),
         Ordering::Less => Err(SequenceError::EarlierTransaction { producer_id, current, found }),
@@ -302,5 +361,6 @@ pub(super) fn marker_for(
         producer_epoch: ProducerEpoch(epoch),
         outcome,
         coordinator_epoch: entry.coordinator_epoch,
+        keeps_epoch: false,
     })
 }

@@ -28,7 +28,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use check::{MarkerCheck, SequenceCheck, SequenceError};
+pub use check::{MarkerCheck, SequenceCheck, SequenceError, SharedEpochRules};
 pub use entry::{BatchMetadata, ProducerBatch, ProducerEntry, REMEMBERED_BATCHES};
 pub use snapshot::{
     ChecksumAt, Snapshot, SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot, snapshot_file_name,
@@ -137,8 +137,20 @@ impl ProducerStates {
 
     /// Whether a leader may append the batch. Does not change the state.
     pub fn check(&self, batch: &ProducerBatch) -> Result<SequenceCheck, SequenceError> {
+        self.check_with(batch, None)
+    }
+
+    /// Like [`ProducerStates::check`]. A batch with `rules` must be part of a transaction.
+    pub fn check_with(
+        &self,
+        batch: &ProducerBatch,
+        rules: Option<SharedEpochRules>,
+    ) -> Result<SequenceCheck, SequenceError> {
         let entry = self.producers.get(&batch.producer_id);
-        let checked = check::check(entry, batch)?;
+        let checked = match rules {
+            Some(rules) => check::check_in_shared_epoch(entry, batch, rules)?,
+            None => check::check(entry, batch)?,
+        };
         let begins =
             batch.transactional && entry.is_none_or(|entry| entry.current_txn_first_offset.is_none());
         if begins && checked == SequenceCheck::Accept && self.open_transactions.len() >= MAX_OPEN_TRANSACTIONS

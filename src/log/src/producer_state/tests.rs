@@ -119,6 +119,37 @@ fn batches_without_a_producer_pass_and_malformed_ones_do_not() {
 }
 
 #[test]
+fn in_a_shared_epoch_a_late_marker_or_batch_does_not_act_on_the_next_transaction() {
+    let mut states = ProducerStates::new(Offset(0));
+    let nth = |n: i32| ProducerBatch { transactional: true, ..batch(7, 0, n, 1, 2 * i64::from(n)) };
+    let rules = |confirmed_after| Some(SharedEpochRules { confirmed_after, may_start_anywhere: false });
+    let marker = |coordinator_epoch| EndMarker {
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        outcome: Outcome::Abort,
+        coordinator_epoch,
+        keeps_epoch: true,
+    };
+    let not_confirmed = Err(SequenceError::NotConfirmed { producer_id: ProducerId(7) });
+    assert_eq!(states.check_with(&nth(0), rules(None)), not_confirmed);
+    assert_eq!(states.check_with(&nth(0), rules(Some(3))), Ok(SequenceCheck::Accept));
+    states.apply(&nth(0), NOW);
+    assert_eq!(states.check_marker(&marker(4)), Ok(MarkerCheck::Append));
+    states.apply_end_marker(&marker(4), Offset(1), NOW, NOW).unwrap();
+
+    assert!(matches!(states.check_with(&nth(0), rules(None)), Ok(SequenceCheck::Duplicate { .. })));
+    assert_eq!(
+        states.check_with(&nth(1), rules(Some(3))),
+        not_confirmed,
+        "the marker has overtaken the batch"
+    );
+    assert_eq!(states.check_with(&nth(1), rules(Some(4))), Ok(SequenceCheck::Accept));
+    states.apply(&nth(1), NOW);
+    assert_eq!(states.check_marker(&marker(4)), Ok(MarkerCheck::Repeated));
+    assert_eq!(states.check_marker(&marker(5)), Ok(MarkerCheck::Append));
+}
+
+#[test]
 fn transactions_are_open_from_first_batch_to_marker() {
     let mut states = ProducerStates::new(Offset(0));
     let first = ProducerBatch { transactional: true, ..batch(7, 0, 0, 2, 0) };
@@ -133,6 +164,7 @@ fn transactions_are_open_from_first_batch_to_marker() {
         producer_epoch: ProducerEpoch(1),
         outcome: Outcome::Abort,
         coordinator_epoch: 3,
+        keeps_epoch: false,
     };
     let ended = states.apply_end_marker(&marker, Offset(6), NOW, NOW).unwrap();
     assert_eq!((ended.first_offset, ended.marker, ended.next_undecided), (Offset(0), Offset(6), Offset(2)));

@@ -275,6 +275,7 @@ fn c16_markers_outlive_their_data() {
         producer_epoch: ProducerEpoch(1),
         outcome: Outcome::Commit,
         coordinator_epoch: 0,
+        keeps_epoch: false,
     };
     let at = broker.log.append_marker(&marker, EPOCH, NOW).unwrap().base_offset;
     // The producer is forgotten, so that its last batch need not stay.

@@ -110,6 +110,7 @@ pub fn marker(id: i64, epoch: i16, outcome: Outcome) -> EndMarker {
         producer_epoch: ProducerEpoch(epoch + 1),
         outcome,
         coordinator_epoch: 3,
+        keeps_epoch: false,
     }
 }
 

@@ -3,10 +3,11 @@
 use super::accept::{Gate, accept};
 use super::addresses::{Addresses, OpenHandshake};
 use super::config::ServerConfig;
+use super::log_limit::LogLimit;
 use super::refusals::Refusals;
 use crate::Shutdown;
 use crate::net::{BoxedIo, Connection, Incoming};
-use crate::tls::Opened;
+use crate::tls::{Opened, PeerName, RefusedCertificate};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -18,6 +19,8 @@ pub struct Accepted {
     pub io: BoxedIo,
     /// The peer's address, if it is known.
     pub remote: Option<SocketAddr>,
+    /// Who the peer is, if it has shown a certificate.
+    pub peer: Option<Result<PeerName, RefusedCertificate>>,
     /// The connection counts as half open until this is ended.
     pub handshake: OpenHandshake,
 }
@@ -39,9 +42,9 @@ pub async fn serve_connections<F: Future<Output = ()> + Send>(
     let (addresses, refusals, connections) =
         (Addresses::new(config), Refusals::default(), TaskTracker::new());
     let gate = Gate { max_connections: config.max_connections, addresses: &addresses, refusals: &refusals };
-    let handshake_timeout = config.handshake_timeout;
+    let (handshake_timeout, warnings) = (config.handshake_timeout, Arc::new(LogLimit::default()));
     accept(incoming, gate, &connections, shutdown, move |tls, Connection { io, remote, .. }, admitted, _| {
-        let (serve, admitted) = (serve.clone(), Arc::new(admitted));
+        let (serve, admitted, warnings) = (serve.clone(), Arc::new(admitted), Arc::clone(&warnings));
         async move {
             let opened = match tls {
                 Some(tls) => {
@@ -50,9 +53,14 @@ pub async fn serve_connections<F: Future<Output = ()> + Send>(
                 None => Ok(Opened::new(io)),
             };
             match opened {
-                Ok(Opened { io, refusal: None, .. }) => {
-                    let serving = serve(Accepted { io, remote, handshake: OpenHandshake::of(&admitted) });
+                Ok(Opened { io, refusal: None, peer, .. }) => {
+                    let serving =
+                        serve(Accepted { io, remote, peer, handshake: OpenHandshake::of(&admitted) });
                     serving.await;
+                }
+                // The protocol has no answer that could tell the client.
+                Ok(Opened { refusal: Some(why), .. }) if warnings.is_due() => {
+                    tracing::warn!(?remote, %why, "connection refused")
                 }
                 Ok(Opened { refusal: Some(why), .. }) => tracing::debug!(?remote, %why, "connection refused"),
                 Err(error) => tracing::debug!(?remote, %error, "connection refused"),

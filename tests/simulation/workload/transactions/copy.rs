@@ -2,6 +2,7 @@
 //! in the same transaction, so each record must have exactly one copy that counts.
 
 use super::GROUP;
+use super::kafka::KafkaCalls;
 use super::producer::Producer;
 use super::sdk;
 use crate::checker::{Partition, Poll, Value};
@@ -32,15 +33,16 @@ pub const RECORDS: u32 = 10;
 pub const HANG: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(12));
 
 /// Copies until all records are copied.
-pub async fn copy(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
+pub async fn copy(run_state: Rc<RunState>, bootstrap: Vec<String>, kafka: Vec<String>, index: usize) {
     run_state.copying.set(run_state.copying.get() + 1);
     let mut dice = run_state.dice();
     run_state.reached(Phase::Faults).await;
     let client = connect(&bootstrap).await;
     while !run_state.copied.get() {
         let life = dice.time(LIFE.0, LIFE.1);
-        if dice.chance(50) {
-            if let Err(why) = live(&run_state, &bootstrap, index, &mut dice, life).await {
+        let kafka = KafkaCalls::choose(&run_state, &kafka, &mut dice);
+        if kafka.is_some() || dice.chance(50) {
+            if let Err(why) = live(&run_state, &bootstrap, kafka, index, &mut dice, life).await {
                 tracing::info!(target: "thalweg_simulation", index, ?why, "a copying member ends");
             }
         } else if let Err(error) = sdk::copy(&run_state, &client, index, &mut dice, life).await {
@@ -57,6 +59,7 @@ type Ended = Option<ErrorCode>;
 async fn live(
     run_state: &Rc<RunState>,
     bootstrap: &[String],
+    kafka: Option<KafkaCalls>,
     index: usize,
     dice: &mut Dice,
     life: Duration,
@@ -64,7 +67,7 @@ async fn live(
     let api = Api::new(bootstrap, dice.next() as usize);
     let end = Instant::now() + life;
     // This also ends the transaction of the member before, whose offsets the group waits for.
-    let producer = Producer::open(run_state, api, format!("copier-{index}"), TIMEOUT).await?;
+    let producer = Producer::open(run_state, api, kafka, format!("copier-{index}"), TIMEOUT).await?;
     let id = format!("copier-{index}-{}", producer.process.0);
     let mut member =
         Member { producer, id, epoch: 0, cursor: Vec::new(), seek: Vec::new(), sessions: BTreeMap::new() };

@@ -4,6 +4,7 @@
 
 mod copy;
 mod drain;
+mod kafka;
 mod producer;
 mod sdk;
 mod side;
@@ -20,18 +21,23 @@ use tokio::task::{JoinHandle, spawn_local};
 const GROUP: &str = "copiers";
 
 /// Starts the clients of one machine: a producer, and a reader or a member that copies. Returns the tasks
-/// that end when the run must finish.
-pub fn start(run_state: &Rc<RunState>, bootstrap: &[String], index: usize) -> Vec<JoinHandle<()>> {
+/// that end when the run must finish. `kafka` has the brokers' addresses for Kafka's protocol, if they serve it.
+pub fn start(
+    run_state: &Rc<RunState>,
+    bootstrap: &[String],
+    kafka: &[String],
+    index: usize,
+) -> Vec<JoinHandle<()>> {
     let (run_state, bootstrap) = (|| Rc::clone(run_state), || bootstrap.to_vec());
     if index < 3 {
-        spawn_local(copy::copy(run_state(), bootstrap(), index));
+        spawn_local(copy::copy(run_state(), bootstrap(), kafka.to_vec(), index));
     }
     if index == 1 {
         spawn_local(side::replace_topic(run_state(), bootstrap()));
     }
     let view = if index == 1 { View::Uncommitted } else { View::Committed };
     vec![
-        spawn_local(write::write(run_state(), bootstrap(), index)),
+        spawn_local(write::write(run_state(), bootstrap(), kafka.to_vec(), index)),
         spawn_local(read(run_state(), bootstrap(), view)),
     ]
 }

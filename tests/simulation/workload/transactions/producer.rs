@@ -1,9 +1,11 @@
 //! A producer with a transactional id that uses only unary calls and plain records, each at any broker. It
-//! repeats a call until there is an answer, like a simple client in any language.
+//! repeats a call until there is an answer, like a simple client in any language. Or it makes the
+//! same calls in one of Kafka's protocols.
 
+use super::kafka::KafkaCalls;
 use crate::checker::{Partition, Process, TransactionId, Value, WriteId};
 use crate::dice::Dice;
-use crate::run_state::{RunState, all_partitions};
+use crate::run_state::{RunState, UNCLEAN, all_partitions};
 use crate::workload::api::{Api, deadline};
 use crate::workload::encode;
 use std::collections::BTreeMap;
@@ -15,9 +17,9 @@ use thalweg_proto::ApiError;
 use tokio::time::{Instant, sleep};
 
 /// How long a call is repeated.
-const TIME_LIMIT: Duration = Duration::from_secs(12);
+pub const TIME_LIMIT: Duration = Duration::from_secs(12);
 /// Time between two attempts.
-const RETRY: Duration = Duration::from_millis(150);
+pub const RETRY: Duration = Duration::from_millis(150);
 /// Maximum delay of a copy.
 const LATE: Duration = Duration::from_secs(2);
 /// Padding of each record in bytes.
@@ -29,7 +31,9 @@ pub struct Producer {
     pub api: Api,
     /// The producer in the recorded events.
     pub process: Process,
+    kafka: Option<KafkaCalls>,
     transactional_id: String,
+    timeout: Duration,
     id: i64,
     epoch: i32,
     /// Number of records in each partition in the current transaction.
@@ -44,6 +48,7 @@ impl Producer {
     pub async fn open(
         run_state: &Rc<RunState>,
         api: Api,
+        kafka: Option<KafkaCalls>,
         transactional_id: String,
         timeout: Duration,
     ) -> Result<Producer, ErrorCode> {
@@ -52,7 +57,9 @@ impl Producer {
             run_state,
             api,
             process,
+            kafka,
             transactional_id,
+            timeout,
             id: -1,
             epoch: -1,
             sequences: BTreeMap::new(),
@@ -70,6 +77,11 @@ impl Producer {
             transaction_timeout_ms: Some(timeout.as_millis() as u32),
             ..Default::default()
         };
+        if let Some(kafka) = &mut self.kafka {
+            let (id, epoch) = kafka.init(&request).await?;
+            self.next_transaction(id, epoch);
+            return Ok(());
+        }
         let answer = self
             .repeat("init", async |api: &Api| {
                 let (mut service, request) = (api.producer(), request.clone());
@@ -82,17 +94,17 @@ impl Producer {
     }
 
     fn next_transaction(&mut self, id: i64, epoch: i32) {
+        if (id, epoch) != (self.id, self.epoch) {
+            self.sequences.clear();
+        }
         (self.id, self.epoch, self.current, self.last_write) = (id, epoch, None, None);
-        self.sequences.clear();
     }
 
     /// Writes records to one partition.
     pub async fn write(&mut self, partition: Partition, values: &[Value]) -> Result<(), ErrorCode> {
         let (writes, request) = self.next_write(partition, values);
         let first = match self.produce(&request).await {
-            Ok(answer) => {
-                answer.results.first().map(|result| result.base_offset).filter(|offset| *offset >= 0)
-            }
+            Ok(offset) => Some(offset).filter(|offset| *offset >= 0),
             // An earlier attempt has written them, and the broker has forgotten where.
             Err(ErrorCode::DuplicateSequence) => None,
             Err(code) => return Err(code),
@@ -107,6 +119,7 @@ impl Producer {
     /// Sends a record without waiting for the answer. It may arrive after the end of the transaction.
     pub fn write_and_forget(&mut self, partition: Partition, value: Value) {
         let (_, request) = self.next_write(partition, &[value]);
+        self.kafka.iter_mut().for_each(KafkaCalls::note_unanswered);
         let mut service = self.api.producer();
         tokio::task::spawn_local(async move { service.produce(deadline(request)).await });
     }
@@ -138,6 +151,10 @@ impl Producer {
 
     /// Writes a record to a side topic, in a transaction that has other records already.
     pub async fn write_to_side(&mut self, topic: &str, index: i32) -> Result<(), ErrorCode> {
+        // If a marker is lost there, nothing separates two transactions of one epoch (ADR 43).
+        if topic == UNCLEAN.name && self.kafka.as_ref().is_some_and(KafkaCalls::keeps_epoch) {
+            return Ok(());
+        }
         let value = self.run_state.value();
         let current = self.current.expect("the transaction has begun");
         self.run_state.transactions.borrow_mut().side.writes.insert(value, current);
@@ -145,12 +162,16 @@ impl Producer {
         self.produce(&request).await.map(drop)
     }
 
-    async fn produce(&self, request: &proto::ProduceRequest) -> Result<proto::ProduceResponse, ErrorCode> {
-        self.repeat("write", async |api: &Api| {
+    /// Returns the offset of the first record, which is negative if it is unknown.
+    async fn produce(&mut self, request: &proto::ProduceRequest) -> Result<i64, ErrorCode> {
+        if let Some(kafka) = &mut self.kafka {
+            return kafka.produce(request).await;
+        }
+        let answer = self.repeat("write", async |api: &Api| {
             let (mut service, request) = (api.producer(), request.clone());
             api.within(Duration::ZERO, async move { service.produce(deadline(request)).await }).await
-        })
-        .await
+        });
+        Ok(answer.await?.results.first().map_or(-1, |result| result.base_offset))
     }
 
     /// Adds offsets of a group to the transaction.
@@ -161,6 +182,9 @@ impl Producer {
             producer_epoch: self.epoch,
             commit: Some(commit),
         };
+        if let Some(kafka) = &mut self.kafka {
+            return kafka.add_offsets(&request).await;
+        }
         let answer = self
             .repeat("add offsets", async |api: &Api| {
                 let (mut service, request) = (api.transactions(), request.clone());
@@ -182,6 +206,7 @@ impl Producer {
     pub async fn commit_with_late_copies(&mut self, dice: &mut Dice) -> Result<(), ErrorCode> {
         let (write, commit) = (self.last_write.clone(), self.end_request(proto::TransactionOutcome::Commit));
         let (mut producer, mut transactions) = (self.api.producer(), self.api.transactions());
+        self.kafka.iter_mut().for_each(KafkaCalls::note_unanswered);
         let ended = self.end(proto::TransactionOutcome::Commit).await;
         let pauses = [(); 2].map(|()| dice.time(Duration::ZERO, LATE));
         tokio::task::spawn_local(async move {
@@ -207,26 +232,32 @@ impl Producer {
     /// Commits or aborts the transaction. After an error, its outcome may be unknown.
     pub async fn end(&mut self, outcome: proto::TransactionOutcome) -> Result<(), ErrorCode> {
         let commits = outcome == proto::TransactionOutcome::Commit;
-        let current = self.current;
+        let (current, run_state) = (self.current, Rc::clone(&self.run_state));
         let note = |with: &dyn Fn(&mut crate::checker::Transactions, TransactionId)| {
-            current.into_iter().for_each(|id| with(&mut self.run_state.transactions.borrow_mut(), id));
+            current.into_iter().for_each(|id| with(&mut run_state.transactions.borrow_mut(), id));
         };
-        let now = || self.run_state.now();
+        let now = || run_state.now();
         if commits {
             note(&|events, id| events.asks_for_commit(id, now()));
         }
         let request = self.end_request(outcome);
-        let answer = self
-            .repeat("end", async |api: &Api| {
+        let answer = if let Some(kafka) = &mut self.kafka {
+            kafka.end(&request).await
+        } else {
+            let call = async |api: &Api| {
                 let (mut service, request) = (api.transactions(), request.clone());
                 api.within(Duration::ZERO, async move { service.end_transaction(deadline(request)).await })
                     .await
-            })
-            .await;
+            };
+            self.repeat("end", call).await
+        };
         match answer {
             Ok(next) => {
                 note(&|events, id| if commits { events.committed(id, now()) } else { events.aborted(id) });
                 self.next_transaction(next.producer_id, next.producer_epoch);
+                if self.kafka.as_ref().is_some_and(KafkaCalls::needs_epoch) {
+                    self.init(self.timeout).await.map_err(|_| ErrorCode::ProducerFenced)?;
+                }
                 Ok(())
             }
             Err(code) => {

@@ -1,6 +1,7 @@
 //! Producers that write to several partitions in one transaction. Each one exists for some time, and is
 //! replaced by another with the same transactional id or with one that another machine uses.
 
+use super::kafka::KafkaCalls;
 use super::producer::{Producer, plain_write};
 use super::{sdk, side};
 use crate::checker::{Outcome, Partition, Promise, Send, Value, new_send};
@@ -26,7 +27,7 @@ const TIMEOUT: (Duration, Duration) = (Duration::from_secs(3), Duration::from_se
 pub const HANG: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(12));
 
 /// Writes until the run must finish.
-pub async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
+pub async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, kafka: Vec<String>, index: usize) {
     run_state.working.set(run_state.working.get() + 1);
     let mut dice = run_state.dice();
     run_state.reached(Phase::Faults).await;
@@ -36,14 +37,15 @@ pub async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize
         let api = Api::new(&bootstrap, dice.next() as usize);
         let timeout = dice.time(TIMEOUT.0, TIMEOUT.1);
         let (end, id) = (Instant::now() + dice.time(LIFE.0, LIFE.1), format!("writer-{number}"));
-        if dice.chance(50) {
+        let kafka = KafkaCalls::choose(&run_state, &kafka, &mut dice);
+        if kafka.is_none() && dice.chance(50) {
             if let Err(error) = sdk::write(&run_state, &client, id, timeout, &mut dice, end).await {
                 tracing::info!(target: "thalweg_simulation", index, %error, "a producer of the SDK ends");
                 sleep(PAUSE.1).await;
             }
             continue;
         }
-        match Producer::open(&run_state, api, id, timeout).await {
+        match Producer::open(&run_state, api, kafka, id, timeout).await {
             Ok(mut producer) => {
                 while Instant::now() < end && run_state.phase() < Phase::Finish {
                     let ended = transaction(&mut producer, &mut dice).await;

@@ -12,7 +12,8 @@ fn access(cluster: &Cluster, token: &str) -> AccessServiceClient<InterceptedServ
 async fn start_with_user(name: &str) -> Cluster {
     let cluster = start().await;
     applied(&cluster).await;
-    let request = v1::CreateUserRequest { principal: format!("user:{name}"), password: PASSWORD.into() };
+    let request =
+        v1::CreateUserRequest { principal: format!("user:{name}"), password: PASSWORD.into(), scram: false };
     access(&cluster, ADMIN).create_user(request).await.unwrap();
     cluster
 }
@@ -80,7 +81,7 @@ async fn a_new_password_and_the_end_of_a_user_end_streams() {
             admin.delete_user(v1::DeleteUserRequest { principal }).await.unwrap();
         } else {
             let password = "another horse".to_owned();
-            admin.set_password(v1::SetPasswordRequest { principal, password }).await.unwrap();
+            admin.set_password(v1::SetPasswordRequest { principal, password, scram: None }).await.unwrap();
         }
         let ended = tokio::time::timeout(TEST_TIMEOUT, watch.message()).await.unwrap().unwrap_err();
         assert_eq!(ended.code(), Code::Unavailable);

@@ -160,6 +160,7 @@ impl Transactions {
                     commit: end.outcome == Outcome::Commit,
                     coordinator_epoch: end.coordinator_epoch,
                     topics: topics.collect(),
+                    keeps_epoch: false,
                 };
                 let mut client = TransactionMarkerServiceClient::new(connect(&leader).await);
                 let request = internal::WriteMarkersRequest { markers: vec![marker] };

@@ -147,6 +147,7 @@ async fn each_marker_has_its_own_result() {
             partitions: partitions.to_vec(),
             ..Default::default()
         }],
+        keeps_epoch: false,
     };
     let markers = vec![
         marker("t", &[0, 9], 5),

@@ -18,6 +18,7 @@ impl Producer {
             producer_id: self.0,
             producer_epoch: self.1,
             commit: Some(commit),
+            last_marker: None,
         })
     }
 
@@ -29,6 +30,7 @@ impl Producer {
             commit,
             coordinator_epoch: 1,
             topics: Vec::new(),
+            keeps_epoch: false,
         }
     }
 

@@ -117,7 +117,7 @@ impl Server {
     /// One partition answers.
     pub(super) fn mark(&mut self, order: &MarkerOrder, at: &TopicPartition, is_refused: bool) {
         let producer = ProducerIdentity { id: order.marker.producer_id, epoch: order.marker.producer_epoch };
-        let marked = Marked { id: order.id.clone(), producer, at: at.clone(), is_refused };
+        let marked = Marked { id: order.id.clone(), producer, at: at.clone(), is_refused, number: None };
         let now = self.now();
         self.shard.handle(CallId(0), TransactionCall::Marked(vec![marked]), &self.topics, now);
     }
@@ -135,7 +135,16 @@ impl Server {
     pub(super) fn ask(&mut self, who: ProducerIdentity, partition: i32) -> CallId {
         self.calls += 1;
         let (call, now) = (CallId(self.calls), self.now());
-        self.shard.handle(call, TransactionCall::FindOutcomes(vec![(who, at(partition))]), &self.topics, now);
+        self.shard.handle(
+            call,
+            TransactionCall::FindOutcomes(vec![crate::transactions::call::OpenTransaction {
+                who,
+                at: at(partition),
+                last_marker: -1,
+            }]),
+            &self.topics,
+            now,
+        );
         call
     }
 
@@ -202,7 +211,7 @@ pub(super) fn end(who: ProducerIdentity, outcome: Outcome) -> IdCall {
 }
 
 pub(super) fn end_at_leader(who: ProducerIdentity, outcome: Outcome, leader: LeaderMarkers) -> IdCall {
-    IdCall::End(End { who, outcome, fresh: ProducerId::NONE, trace_context: None, leader })
+    IdCall::End(End { who, outcome, fresh: ProducerId::NONE, trace_context: None, leader, open_after: None })
 }
 
 fn commit(who: ProducerIdentity) -> IdCall {

@@ -178,6 +178,7 @@ impl World {
                             producer_epoch: ProducerEpoch(i16::try_from(previous.producer_epoch).unwrap()),
                             outcome: if previous.commit { Outcome::Commit } else { Outcome::Abort },
                             coordinator_epoch: previous.coordinator_epoch,
+                            keeps_epoch: false,
                         });
                     }
                     self.appends.push((who, partition as usize));

@@ -100,7 +100,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
     let access = args.access.config()?;
     let mut kafka = None;
     if let Some(address) = &args.kafka_listen {
-        let listen = super::resolve_kafka(address, &access).await?;
+        let listen = resolve("--kafka-listen", address).await?;
         require_advertise(
             "--kafka-listen",
             listen,
@@ -108,7 +108,12 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
             "--kafka-advertise",
         )?;
         let advertise = args.kafka_advertise.map(|advertise| advertise.to_string());
+        let mut external = None;
+        if let Some((address, advertise)) = args.kafka_external_listen.zip(args.kafka_external_advertise) {
+            external = Some((resolve("--kafka-external-listen", &address).await?, advertise.to_string()));
+        }
         kafka = Some(KafkaConfig {
+            external,
             listen,
             or_free_port: false,
             advertise,

@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_broker::{AccessConfig, AccessMode, Broker, BrokerConfig, BrokerHandle, KafkaConfig, WallClock};
+use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, KafkaConfig, WallClock};
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;
@@ -336,7 +336,7 @@ async fn start_brokers(
     started: &mut Vec<BrokerHandle>,
 ) -> Result<(), CliError> {
     let access = AccessConfig { ignores_other_brokers: true, ..args.access.config()? };
-    let kafka = first_kafka_port(args, brokers, listen, &access).await?;
+    let kafka = first_kafka_port(args, brokers, listen).await?;
     for index in 0..brokers {
         let nth = |flag: &str, first: SocketAddr| match first.port() {
             0 => Ok(first),
@@ -352,6 +352,7 @@ async fn start_brokers(
             or_free_port: args.kafka_listen.is_none(),
             advertise: args.kafka_advertise.as_ref().map(advertised),
             auto_create_topics: args.kafka_auto_create_topics,
+            external: None,
         });
         let config = BrokerConfig {
             listen: nth("--listen", listen)?,
@@ -375,15 +376,14 @@ async fn start_brokers(
     Ok(())
 }
 
-/// The first broker's address for Kafka's protocol. With access control, there is none by default.
+/// The first broker's address for Kafka's protocol.
 async fn first_kafka_port(
     args: &DevArgs,
     brokers: u16,
     listen: SocketAddr,
-    access: &AccessConfig,
 ) -> Result<Option<SocketAddr>, CliError> {
     if let Some(address) = &args.kafka_listen {
-        let kafka = super::resolve_kafka(address, access).await?;
+        let kafka = resolve("--kafka-listen", address).await?;
         let shares_host =
             kafka.ip() == listen.ip() || kafka.ip().is_unspecified() || listen.ip().is_unspecified();
         if shares_host
@@ -401,7 +401,7 @@ async fn first_kafka_port(
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, if is_usual { KAFKA_PORT } else { 0 }));
     // A broker would advertise another host for a port on which it listens only here.
     let is_local = args.advertise.is_none();
-    Ok(Some(address).filter(|_| access.mode == AccessMode::Off && is_local))
+    Ok(Some(address).filter(|_| is_local))
 }
 
 /// Returns the folder of a node: `logs`, `logs-1`, `logs-2` and so on. The first folder has no number, so

@@ -22,6 +22,7 @@ fn add(group: &mut Group, partition: i32, producer_epoch: i16, offset: Committed
         producer_epoch: ProducerEpoch(producer_epoch),
         offset,
         is_superseded: false,
+        last_marker: None,
     };
     group.replay(&Change::Pending(topic("t1"), PartitionId(partition), Some(pending)));
 }
@@ -33,6 +34,7 @@ fn end(group: &mut Group, producer_epoch: i16, outcome: Outcome) -> Vec<(i32, i6
         producer_epoch: ProducerEpoch(producer_epoch + 1),
         outcome,
         coordinator_epoch: 1,
+        keeps_epoch: false,
     };
     for change in group.end_transaction(&marker) {
         group.replay(&change);

@@ -2,6 +2,7 @@
 
 mod random;
 mod records;
+mod shared_epoch;
 
 use super::requests::{abort, end, init_producer, join};
 use super::state::LAST_PRODUCER_EPOCH;

@@ -26,6 +26,7 @@ fn committed() -> TransactionMetadata {
         metadata_version: MetadataVersion(77),
         updated_at: Timestamp(0x0A0B),
         started_at: Timestamp(0x0A00),
+        shared: None,
     }
 }
 

@@ -1,0 +1,91 @@
+//! Writes of transactions that may end without a new epoch (ADR 43).
+
+use super::fence::{Writer, refuse_internal};
+use super::request::Acks;
+use super::{Appender, Writes, is_unconfirmed};
+use crate::caller::Caller;
+use crate::transaction::join::{Transaction, join_in_shared_epoch};
+use std::sync::Arc;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::batch::BatchHeader;
+use thalweg_core::transaction::{TransactionalBatch, TransactionalWrite};
+use thalweg_partition::append::{SharedEpochRules, Write};
+use thalweg_partition::errors;
+use thalweg_partition::replicas::Partition;
+use thalweg_partition::transaction::must_join;
+use thalweg_proto::ApiError;
+
+/// Adds partitions to a transaction: all or none. Returns for each why it cannot be added.
+pub async fn add_partitions(
+    writes: &Writes,
+    caller: &Caller,
+    transaction: &Transaction,
+    partitions: &[(&str, i32)],
+) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+    let check = |&(topic, partition): &(&str, i32)| {
+        check_topic(writes, caller, topic)?;
+        let count = writes.engine.metadata.partition_count(topic).unwrap_or(0);
+        match partition.try_into().is_ok_and(|partition| (0..count).contains(&partition)) {
+            true => Ok(()),
+            false => Err(writes.engine.not_led_here(topic, partition)),
+        }
+    };
+    let checked = Vec::from_iter(partitions.iter().map(check));
+    if !partitions.is_empty() && checked.iter().all(Result::is_ok) {
+        join_in_shared_epoch(&writes.transactions, caller, transaction, partitions.iter().copied(), false)
+            .await?;
+    }
+    Ok(checked)
+}
+
+fn check_topic(writes: &Writes, caller: &Caller, topic: &str) -> Result<(), ApiError> {
+    caller.access.check(Operation::Write, Resource::topic(topic))?;
+    refuse_internal(&writes.engine.metadata, topic)
+}
+
+/// Checks the caller's rights, and appends the batches to partitions that this broker leads. One call to the
+/// coordinator covers all partitions in which the transaction is not open yet. Each batch has its own result.
+pub async fn append(
+    writes: &Writes,
+    caller: &Caller,
+    write: TransactionalWrite<'_>,
+) -> Vec<Result<Write, ApiError>> {
+    let mut transaction = None;
+    let mut admit = |batch: &TransactionalBatch<'_>| -> Result<(Arc<Partition>, bool), ApiError> {
+        caller.access.check(Operation::Write, Resource::transactional_id(write.id))?;
+        check_topic(writes, caller, batch.topic)?;
+        let partition = writes.engine.led_here(batch.topic, batch.partition)?;
+        let header = BatchHeader::parse(&batch.bytes).map_err(|error| errors::of_batch(&error, "records"))?;
+        let own = Transaction::named(write.id, header.producer_id.get(), header.producer_epoch.get().into())?;
+        let joins =
+            must_join(&partition, own.producer_id, own.producer_epoch) || is_unconfirmed(writes, &own);
+        if !header.attributes.is_transactional() || *transaction.get_or_insert_with(|| own.clone()) != own {
+            return Err(ApiError::invalid(
+                "records",
+                "all batches with a transactional id are part of one transaction",
+            ));
+        }
+        Ok((partition, joins))
+    };
+    let admitted = Vec::from_iter(write.batches.iter().map(&mut admit));
+    let joining =
+        write.batches.iter().zip(&admitted).filter(|(_, admitted)| matches!(admitted, Ok((_, true))));
+    let joining = Vec::from_iter(joining.map(|(batch, _)| (batch.topic, batch.partition)));
+    // The markers in this value are synced together with the batches.
+    let joined = match transaction.filter(|_| !joining.is_empty()) {
+        Some(of) => {
+            Some(join_in_shared_epoch(&writes.transactions, caller, &of, joining, write.only_verifies).await)
+        }
+        None => None,
+    };
+    let mut appender = Appender::new(Writer::Client(caller.access.clone()));
+    let append = |(batch, admitted): (TransactionalBatch<'_>, Result<_, ApiError>)| {
+        let (partition, joins): (Arc<Partition>, bool) = admitted?;
+        let joined = joined.as_ref().filter(|_| joins).map(|joined| joined.as_ref().map_err(ApiError::clone));
+        let confirmed_after = joined.transpose()?.map(|(_, last_marker)| *last_marker);
+        appender.shared_epoch =
+            Some(SharedEpochRules { confirmed_after, may_start_anywhere: batch.may_start_anywhere });
+        appender.write(writes, &partition, batch.bytes, Acks::All, writes.engine.clock.now(), "records")
+    };
+    write.batches.into_iter().zip(admitted).map(append).collect()
+}
