@@ -219,6 +219,16 @@ broker:
     client: 9292
     # -- Port for other brokers and coordinators.
     internal: 9392
+  # -- Ports for Kafka's clients. They use the same TLS and access control as the client port.
+  kafka:
+    # -- Whether to serve Kafka's protocol.
+    enabled: false
+    # -- Port for clients in the Kubernetes cluster.
+    port: 9092
+    # -- With broker.external: port for clients outside.
+    externalPort: 9094
+    # -- With broker.external and NodePort: port of broker 1. Each further broker uses the next port.
+    firstNodePort: 31092
   # -- The Service for bootstrap: any broker can answer every call.
   service:
     # -- Type: ClusterIP, NodePort or LoadBalancer.
@@ -540,7 +550,7 @@ networkPolicy:
   # -- Whether to create NetworkPolicies. With them, only Thalweg's own pods can reach the controllers, the
   # coordinators and the brokers' internal port.
   enabled: true
-  # -- Who may connect to the brokers' client port, as NetworkPolicyPeers. Empty: everyone.
+  # -- Who may connect to the brokers' client port and Kafka ports, as NetworkPolicyPeers. Empty: everyone.
   clients: []
   # -- Who may connect to the metrics port, as NetworkPolicyPeers. Empty: everyone.
   scrapers: []

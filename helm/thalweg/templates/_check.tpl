@@ -98,6 +98,17 @@
 {{- if ne (len $ports) (len (uniq $ports)) -}}
 {{- $wrong = append $wrong (printf "two of a broker's ports are the same (%s): choose different broker.ports.client, broker.ports.internal and metrics.port" (join ", " $ports)) -}}
 {{- end -}}
+{{- $kafka := include "thalweg.kafka" . | fromJson -}}
+{{- if and $kafka.enabled (or (has (int $kafka.port) $ports) (and $kafka.external (has (int $kafka.externalPort) (append $ports (int $kafka.port))))) -}}
+{{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
+{{- end -}}
+{{- if and $kafka.external (eq $external.type "NodePort") -}}
+{{- $count := include "thalweg.brokersEver" . | int -}}
+{{- $distance := sub $kafka.firstNodePort $external.firstNodePort -}}
+{{- if or (gt (add $kafka.firstNodePort $count -1) 32767) (lt (max $distance (mul $distance -1)) $count) -}}
+{{- $wrong = append $wrong (printf "%d brokers need as many ports from broker.kafka.firstNodePort on, up to 32767 and apart from those of broker.external.firstNodePort: choose another one" $count) -}}
+{{- end -}}
+{{- end -}}
 
 {{- $auto := $v.coordinator.autoscaling -}}
 {{- if $auto.enabled -}}

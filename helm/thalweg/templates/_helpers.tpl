@@ -182,3 +182,16 @@ true
 {{- define "thalweg.brokersEver" -}}
 {{- max (int .Values.broker.replicas) (include "thalweg.brokerReplicas" . | int) (int .Values.broker.external.count) -}}
 {{- end -}}
+
+{{/* broker.kafka as JSON, with `external`: whether there is a port for clients outside. --reuse-values leaves out the defaults. */}}
+{{- define "thalweg.kafka" -}}
+{{- $kafka := mergeOverwrite (dict "enabled" false "port" 9092 "externalPort" 9094 "firstNodePort" 31092) (.Values.broker.kafka | default dict) -}}
+{{- set $kafka "external" (and $kafka.enabled .Values.broker.external.enabled) | toJson -}}
+{{- end -}}
+
+{{/* The host:port at which Kafka's clients reach broker `pod` from outside. */}}
+{{- define "thalweg.kafkaOutside" -}}
+{{- $kafka := include "thalweg.kafka" .root | fromJson -}}
+{{- $external := .root.Values.broker.external -}}
+{{- $external.host | replace "{id}" (toString .pod) }}:{{ ternary (add $kafka.firstNodePort .pod -1) $kafka.externalPort (eq $external.type "NodePort") -}}
+{{- end -}}

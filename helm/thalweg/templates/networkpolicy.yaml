@@ -29,6 +29,7 @@ egress:
 {{- $policy := .Values.networkPolicy }}
 {{- $inside := dict "controller" (list "controller" "broker" "coordinator") "broker" (list "broker" "coordinator") "coordinator" (list "broker") }}
 {{- $egress := $policy.egress }}
+{{- $kafka := include "thalweg.kafka" . | fromJson }}
 {{- $port := dict "controller" .Values.controller.port "broker" .Values.broker.ports.internal "coordinator" .Values.coordinator.port }}
 {{- range $kind := list "controller" "broker" "coordinator" }}
 ---
@@ -62,6 +63,14 @@ spec:
     - ports:
         - protocol: TCP
           port: {{ $.Values.broker.ports.client }}
+        {{- if $kafka.enabled }}
+        - protocol: TCP
+          port: {{ $kafka.port }}
+        {{- end }}
+        {{- if $kafka.external }}
+        - protocol: TCP
+          port: {{ $kafka.externalPort }}
+        {{- end }}
       {{- with $policy.clients }}
       from:
         # Thalweg's own pods: other brokers, and the pod of `helm test`.

@@ -101,6 +101,8 @@ pub struct UserView {
     pub is_super_user: bool,
     /// Whether the user can log in with a password.
     pub has_password: bool,
+    /// Whether Kafka's clients can use the password with both mechanisms of SCRAM.
+    pub has_scram: bool,
     /// The tokens, except those of logins.
     pub tokens: Vec<TokenView>,
     /// The access rules for the user itself.
@@ -167,6 +169,15 @@ pub trait ClusterApi: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), CallError>> + Send;
     /// Sets the quota of a user. One without limits removes it.
     fn set_quota(&self, quota: &Quota) -> impl Future<Output = Result<(), CallError>> + Send;
+    /// Sets a password that Kafka's clients can use with SCRAM. `replaces`: the user has a password already.
+    fn set_password(
+        &self,
+        user: &Principal,
+        password: &str,
+        replaces: bool,
+    ) -> impl Future<Output = Result<(), CallError>> + Send;
+    /// Removes the password of a user.
+    fn remove_password(&self, user: &Principal) -> impl Future<Output = Result<(), CallError>> + Send;
     /// Creates a token and returns its text.
     fn create_token(
         &self,
@@ -306,9 +317,11 @@ impl ClusterApi for SdkLink {
         let rules = admin.list_access_rules(rules).await?.into_iter().filter_map(|rule| rule.try_into().ok());
         let roles = admin.list_roles(roles).await?;
         let quota = admin.list_quotas().await?.into_iter().find(|quota| quota.principal == name);
+        let password = admin.list_users().await?.into_iter().find(|user| user.principal == name);
         Ok(UserView {
             is_super_user: admin.check_access(check).await?.is_super_user,
-            has_password: admin.list_users().await?.iter().any(|user| user.principal == name),
+            has_password: password.is_some(),
+            has_scram: password.is_some_and(|user| user.scram.len() >= 2),
             tokens: tokens.map(|token| TokenView { id: token.id, label: token.label }).collect(),
             rules: rules.collect(),
             roles: roles.iter().filter_map(|member| Principal::role(&member.role).ok()).collect(),
@@ -342,6 +355,17 @@ impl ClusterApi for SdkLink {
 
     async fn set_quota(&self, quota: &Quota) -> Result<(), CallError> {
         Ok(self.admin.set_quota(quota_to_proto(quota)).await?)
+    }
+
+    async fn set_password(&self, user: &Principal, password: &str, replaces: bool) -> Result<(), CallError> {
+        if replaces {
+            return Ok(self.admin.set_password_with_scram(user.as_str(), password, Some(true)).await?);
+        }
+        Ok(self.admin.create_user_with_scram(user.as_str(), password, true).await?)
+    }
+
+    async fn remove_password(&self, user: &Principal) -> Result<(), CallError> {
+        Ok(self.admin.delete_user(user.as_str()).await?)
     }
 
     async fn create_token(&self, user: &Principal, label: &str) -> Result<String, CallError> {

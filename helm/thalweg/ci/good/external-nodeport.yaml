@@ -12,6 +12,7 @@ broker:
     host: nodes.example.com
     firstNodePort: 31000
     externalTrafficPolicy: Cluster
+  kafka: {enabled: true}
   service:
     type: NodePort
     nodePort: 30999

@@ -1,4 +1,5 @@
 {{- $external := .Values.broker.external }}
+{{- $kafka := include "thalweg.kafka" . | fromJson }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,6 +16,10 @@ data:
   {{- if eq $external.type "NodePort" }}{{ $port = add $external.firstNodePort $pod -1 }}{{ end }}
   {{ include "thalweg.fullname" $ }}-broker-{{ $pod }}.toml: |
     advertise = "{{ $external.host | replace "{id}" (toString $pod) }}:{{ $port }}"
+    {{- if $kafka.external }}
+    kafka-external-listen = "{{ include "thalweg.any" $ }}:{{ $kafka.externalPort }}"
+    kafka-external-advertise = "{{ include "thalweg.kafkaOutside" (dict "root" $ "pod" $pod) }}"
+    {{- end }}
     {{- include "thalweg.toml" $.Values.broker.settings | nindent 4 }}
   {{- end }}
   {{- else }}

@@ -1,3 +1,4 @@
+{{- $kafka := include "thalweg.kafka" . | fromJson -}}
 # The Service for bootstrap: it selects any broker that is ready.
 apiVersion: v1
 kind: Service
@@ -17,6 +18,16 @@ spec:
       {{- with .Values.broker.service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+    {{- if $kafka.enabled }}
+    - name: kafka
+      port: {{ $kafka.port }}
+      targetPort: kafka
+    {{- end }}
+    {{- if $kafka.external }}
+    - name: kafka-external
+      port: {{ $kafka.externalPort }}
+      targetPort: kafka-external
+    {{- end }}
   selector:
     {{- include "thalweg.selector" . | nindent 4 }}
     app.kubernetes.io/component: broker
@@ -42,6 +53,11 @@ spec:
       port: {{ .Values.broker.ports.internal }}
       targetPort: grpc-internal
       appProtocol: {{ include "thalweg.appProtocol" $ }}
+    {{- if $kafka.enabled }}
+    - name: kafka
+      port: {{ $kafka.port }}
+      targetPort: kafka
+    {{- end }}
   selector:
     {{- include "thalweg.selector" . | nindent 4 }}
     app.kubernetes.io/component: broker
@@ -79,6 +95,14 @@ spec:
       {{- if eq $external.type "NodePort" }}
       nodePort: {{ add $external.firstNodePort $pod -1 }}
       {{- end }}
+    {{- if $kafka.external }}
+    - name: kafka-external
+      port: {{ $kafka.externalPort }}
+      targetPort: kafka-external
+      {{- if eq $external.type "NodePort" }}
+      nodePort: {{ add $kafka.firstNodePort $pod -1 }}
+      {{- end }}
+    {{- end }}
   selector:
     {{- include "thalweg.selector" $ | nindent 4 }}
     app.kubernetes.io/component: broker

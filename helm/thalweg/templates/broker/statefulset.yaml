@@ -1,5 +1,7 @@
 {{- $spec := .Values.broker }}
 {{- $kind := dict "root" . "kind" "broker" "spec" $spec "port" $spec.ports.client "settings" (list $spec.settings $spec.external.enabled $spec.external.type $spec.external.host $spec.external.firstNodePort) }}
+{{- $kafka := include "thalweg.kafka" . | fromJson }}
+{{- if $kafka.external }}{{ $_ := set $kind "settings" (append $kind.settings $kafka) }}{{ end }}
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}
 {{- $asked := eq $spec.rack.mode "initContainer" }}
@@ -116,6 +118,12 @@ spec:
             {{- end }}
             - name: THALWEG_INTERNAL_ADVERTISE
               value: $(POD_NAME).{{ $domain }}:{{ $spec.ports.internal }}
+            {{- if $kafka.enabled }}
+            - name: THALWEG_KAFKA_LISTEN
+              value: "{{ include "thalweg.any" . }}:{{ $kafka.port }}"
+            - name: THALWEG_KAFKA_ADVERTISE
+              value: $(POD_NAME).{{ $domain }}:{{ $kafka.port }}
+            {{- end }}
             - name: THALWEG_CONTROLLERS
               value: {{ include "thalweg.controllers" . }}
             {{- $dirs := list }}
@@ -141,6 +149,14 @@ spec:
               containerPort: {{ $spec.ports.client }}
             - name: grpc-internal
               containerPort: {{ $spec.ports.internal }}
+            {{- if $kafka.enabled }}
+            - name: kafka
+              containerPort: {{ $kafka.port }}
+            {{- end }}
+            {{- if $kafka.external }}
+            - name: kafka-external
+              containerPort: {{ $kafka.externalPort }}
+            {{- end }}
             {{- include "thalweg.metricsPort" . | nindent 12 }}
           volumeMounts:
             - name: {{ ternary "settings-with-rack" "settings" $asked }}

@@ -9,7 +9,7 @@ pub use cluster::{Cluster, ClusterSpec, ClusterStatus, NamedRef, VolumePolicy};
 pub use condition::{Condition, ConditionStatus, MAX_MESSAGE, NewCondition, set_condition};
 pub(crate) use condition::{keep_message, seconds};
 pub use topic::{ConfigValue, DeletionPolicy, Topic, TopicSpec, TopicStatus};
-pub use user::{Given, Permission, User, UserQuota, UserSpec, UserStatus};
+pub use user::{Given, Permission, SaslMechanism, User, UserQuota, UserSpec, UserStatus};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;

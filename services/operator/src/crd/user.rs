@@ -48,6 +48,20 @@ pub struct UserQuota {
     pub connections: Option<i64>,
 }
 
+/// How a Kafka client logs in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum SaslMechanism {
+    #[serde(rename = "PLAIN")]
+    #[allow(missing_docs, reason = "a comment would become a schema that Kubernetes refuses")]
+    Plain,
+    #[serde(rename = "SCRAM-SHA-256")]
+    #[allow(missing_docs, reason = "as above")]
+    ScramSha256,
+    #[serde(rename = "SCRAM-SHA-512")]
+    #[allow(missing_docs, reason = "as above")]
+    ScramSha512,
+}
+
 /// A user of a Thalweg cluster, as it shall be.
 #[derive(CustomResource, Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[kube(
@@ -123,6 +137,10 @@ pub struct UserSpec {
     /// How much of each broker the user may use. Default: as everyone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<UserQuota>,
+    /// How Kafka's clients log in as the user. The Secret then also has the keys username, password, sasl.mechanism
+    /// and sasl.jaas.config.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sasl_mechanism: Option<SaslMechanism>,
 }
 
 /// What the operator has given to the user. It takes away nothing else.
@@ -138,6 +156,9 @@ pub struct Given {
     /// Whether the user has a quota from the operator.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub quota: bool,
+    /// Whether the user has a password from the operator.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub password: bool,
 }
 
 /// A user, as it is.

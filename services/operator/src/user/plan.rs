@@ -21,6 +21,8 @@ pub struct Plan {
     pub remove_roles: Vec<Principal>,
     /// The quota to set. One without limits removes the quota.
     pub quota: Option<Quota>,
+    /// Whether to remove the password.
+    pub removes_password: bool,
     /// What the operator will have given to the user after the change.
     pub given: Given,
     /// What it may have given to the user if the change stops halfway. The status must contain this before
@@ -31,12 +33,13 @@ pub struct Plan {
 impl Plan {
     /// Whether nothing changes in the cluster.
     pub fn is_empty(&self) -> bool {
-        let Plan { add_rules, remove_rules, add_roles, remove_roles, quota, .. } = self;
+        let Plan { add_rules, remove_rules, add_roles, remove_roles, quota, removes_password, .. } = self;
         add_rules.is_empty()
             && remove_rules.is_empty()
             && add_roles.is_empty()
             && remove_roles.is_empty()
             && quota.is_none()
+            && !removes_password
     }
 }
 
@@ -82,6 +85,10 @@ pub(super) fn changes(wanted: &DesiredUser, given: &Given, found: &UserView) -> 
         (None, Some(_)) if given.quota => Some(no_quota),
         (None, _) => None,
     };
+    if wanted.needs_password() && found.has_password && !given.password {
+        let why = format!("{who} has a password from somebody else: remove it, or spec.saslMechanism");
+        return Err(StatusReason::new("PasswordExists", why));
+    }
     // What somebody else has given to the user is not ours, even if this resource asks for it too.
     let is_given = |is_there: bool, was_given: bool| was_given || !is_there;
     let our_rules: BTreeSet<AccessRule> = wanted
@@ -105,20 +112,28 @@ pub(super) fn changes(wanted: &DesiredUser, given: &Given, found: &UserView) -> 
         add_roles: wanted.roles.difference(&found.roles).cloned().collect(),
         remove_roles: given_roles.iter().filter(lost_role).cloned().collect(),
         quota,
-        given: to_status(&our_rules, &our_roles, our_quota),
+        removes_password: given.password && found.has_password && !wanted.needs_password(),
+        given: to_status(&our_rules, &our_roles, our_quota, wanted.needs_password()),
         given_meanwhile: to_status(
             &our_rules.union(&given_rules).cloned().collect(),
             &our_roles.union(&given_roles).cloned().collect(),
             our_quota || given.quota,
+            wanted.needs_password() || given.password,
         ),
     })
 }
 
-fn to_status(rules: &BTreeSet<AccessRule>, roles: &BTreeSet<Principal>, quota: bool) -> Given {
+fn to_status(
+    rules: &BTreeSet<AccessRule>,
+    roles: &BTreeSet<Principal>,
+    quota: bool,
+    password: bool,
+) -> Given {
     Given {
         permissions: rules.iter().map(permission).collect(),
         roles: roles.iter().filter_map(|role| role.role_name().map(str::to_owned)).collect(),
         quota,
+        password,
     }
 }
 
@@ -155,6 +170,7 @@ mod tests {
             rules: resources.iter().map(|resource| rule("read", resource)).collect(),
             roles: BTreeSet::new(),
             quota: None,
+            sasl: None,
         }
     }
 

@@ -18,7 +18,7 @@ use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use thalweg_core::access::{MAX_LABEL_LEN, Principal};
+use thalweg_core::access::{MAX_LABEL_LEN, Principal, token_id};
 
 /// Brings a user to the requested state, or explains in the resource's status why that is not possible.
 pub async fn reconcile<C: Connect>(
@@ -161,7 +161,7 @@ async fn sync_with_cluster<C: Connect>(
     }
     apply(&link, &wanted.principal, &plan).await?;
     status.given = plan.given;
-    sync_token(user, &link, &wanted.principal, &found, secret).await
+    sync_token(user, &link, wanted, &found, secret).await
 }
 
 async fn apply<T: ClusterApi>(link: &T, user: &Principal, plan: &Plan) -> Result<(), CallError> {
@@ -177,6 +177,9 @@ async fn apply<T: ClusterApi>(link: &T, user: &Principal, plan: &Plan) -> Result
     }
     if let Some(quota) = quota {
         link.set_quota(quota).await?;
+    }
+    if plan.removes_password {
+        link.remove_password(user).await?;
     }
     tracing::info!(%user, added = add_rules.len(), removed = remove_rules.len(), "changed the rights of a user");
     Ok(())
@@ -195,31 +198,35 @@ fn own_tokens(user: &User, found: &UserView) -> BTreeSet<String> {
 }
 
 /// Makes sure that the Secret contains a valid token, and that the operator's other tokens for this resource
-/// are gone.
+/// are gone. The token is also the password for SCRAM, so both are replaced together.
 async fn sync_token<T: ClusterApi>(
     user: &User,
     link: &T,
-    principal: &Principal,
+    wanted: &DesiredUser,
     found: &UserView,
     secret: &TokenSecret,
 ) -> Result<(), Stop> {
-    let own = own_tokens(user, found);
-    let current = secret.token_id.as_ref().filter(|id| own.contains(*id));
-    for id in own.iter().filter(|id| Some(*id) != current) {
+    let (own, principal) = (own_tokens(user, found), &wanted.principal);
+    let current = secret.token().filter(|token| token_id(token).is_some_and(|id| own.contains(id)));
+    for id in own.iter().filter(|id| Some(id.as_str()) != current.and_then(token_id)) {
         link.delete_token(id).await?;
     }
-    if current.is_none() {
+    let token = if let Some(token) = current {
+        token.to_owned()
+    } else {
         let name = format!("{}/{}", user.namespace().unwrap_or_default(), user.name_any());
         let mut label = format!("{} {name}", label_start(user));
         label.truncate(MAX_LABEL_LEN);
-        let token = link.create_token(principal, &label).await?;
-        secret.write(user, token).await?;
-        tracing::info!(user = %principal, "wrote a new token");
+        tracing::info!(user = %principal, "creating a new token");
+        link.create_token(principal, &label).await?
+    };
+    if wanted.needs_password() && (current.is_none() || !found.has_scram) {
+        link.set_password(principal, &token, found.has_password).await?;
     }
-    Ok(())
+    Ok(secret.write(user, &token, wanted.sasl).await?)
 }
 
-/// Removes the tokens, rules, roles and quota that the operator has given to the user of a deleted resource.
+/// Removes the tokens, password, rules, roles and quota that the operator has given to the user of a deleted resource.
 async fn delete<C: Connect>(
     user: &User,
     context: &Context<C>,

@@ -1,8 +1,9 @@
 //! The Secret with a user's token. It belongs to the User resource, and Kubernetes deletes it with the
 //! resource.
 
+use super::validate::user_name;
 use crate::context::{FIELD_MANAGER, api_code};
-use crate::crd::User;
+use crate::crd::{SaslMechanism, User};
 use crate::status::StatusReason;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,7 +11,6 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::collections::BTreeMap;
-use thalweg_core::access::token_id;
 
 /// The key of the token in the Secret.
 const KEY: &str = "token";
@@ -21,8 +21,7 @@ pub(super) struct TokenSecret {
     name: String,
     /// Its version, if it exists.
     version: Option<String>,
-    /// The id of the token in it.
-    pub token_id: Option<String>,
+    data: BTreeMap<String, ByteString>,
 }
 
 impl TokenSecret {
@@ -46,21 +45,40 @@ impl TokenSecret {
             );
             return Ok(Err(StatusReason::new("SecretExists", why)));
         }
-        let text = found.as_ref().and_then(|secret| secret.data.as_ref()?.get(KEY));
-        let text = text.and_then(|ByteString(bytes)| std::str::from_utf8(bytes).ok());
-        let token_id = text.and_then(|text| token_id(text.trim())).map(str::to_owned);
-        let version = found.and_then(|secret| secret.resource_version());
-        Ok(Ok(TokenSecret { api, name: name.to_owned(), version, token_id }))
+        let version = found.as_ref().and_then(ResourceExt::resource_version);
+        let data = found.and_then(|secret| secret.data).unwrap_or_default();
+        Ok(Ok(TokenSecret { api, name: name.to_owned(), version, data }))
     }
 
-    /// Writes a token. Fails if another client has created or changed the Secret meanwhile.
-    pub async fn write(&self, user: &User, token: String) -> Result<(), kube::Error> {
-        let data = BTreeMap::from([(KEY.to_owned(), ByteString(token.into_bytes()))]);
+    /// The token in the Secret.
+    pub fn token(&self) -> Option<&str> {
+        std::str::from_utf8(&self.data.get(KEY)?.0).ok().map(str::trim)
+    }
+
+    /// Writes a token and the settings of Kafka's clients, unless the Secret has them. Fails if another client has
+    /// created or changed the Secret meanwhile.
+    pub async fn write(
+        &self,
+        user: &User,
+        token: &str,
+        sasl: Option<SaslMechanism>,
+    ) -> Result<(), kube::Error> {
+        let mut changes = BTreeMap::new();
+        for (key, text) in entries(&user_name(user), token, sasl) {
+            let value = text.map(|text| ByteString(text.into_bytes()));
+            if value.as_ref() != self.data.get(key) {
+                changes.insert(key.to_owned(), value);
+            }
+        }
+        if changes.is_empty() {
+            return Ok(());
+        }
         if let Some(version) = &self.version {
-            let patch = json!({"metadata": {"resourceVersion": version}, "data": data});
+            let patch = json!({"metadata": {"resourceVersion": version}, "data": changes});
             self.api.patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await?;
             return Ok(());
         }
+        let data = changes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
         let mut secret = Secret { data: Some(data), ..Secret::default() };
         secret.metadata.name = Some(self.name.clone());
         let label = ("app.kubernetes.io/managed-by".to_owned(), FIELD_MANAGER.to_owned());
@@ -68,6 +86,28 @@ impl TokenSecret {
         secret.metadata.owner_references = user.owner_ref(&()).map(|owner| vec![owner]);
         self.api.create(&PostParams::default(), &secret).await.map(drop)
     }
+}
+
+/// The keys that the operator manages, each with its text if the Secret shall have it.
+fn entries(name: &str, token: &str, sasl: Option<SaslMechanism>) -> [(&'static str, Option<String>); 5] {
+    let login = sasl.map(|mechanism| match mechanism {
+        SaslMechanism::Plain => ("PLAIN", "plain.PlainLoginModule"),
+        SaslMechanism::ScramSha256 => ("SCRAM-SHA-256", "scram.ScramLoginModule"),
+        SaslMechanism::ScramSha512 => ("SCRAM-SHA-512", "scram.ScramLoginModule"),
+    });
+    let quoted = name.replace('\\', "\\\\").replace('"', "\\\"");
+    let jaas = login.map(|(_, module)| {
+        format!(
+            "org.apache.kafka.common.security.{module} required username=\"{quoted}\" password=\"{token}\";"
+        )
+    });
+    [
+        (KEY, Some(token.to_owned())),
+        ("username", login.map(|_| name.to_owned())),
+        ("password", login.map(|_| token.to_owned())),
+        ("sasl.mechanism", login.map(|(mechanism, _)| mechanism.to_owned())),
+        ("sasl.jaas.config", jaas),
+    ]
 }
 
 fn forbidden() -> StatusReason {

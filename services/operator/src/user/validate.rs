@@ -1,6 +1,6 @@
 //! Validates User resources.
 
-use crate::crd::{Permission, User, UserQuota};
+use crate::crd::{Permission, SaslMechanism, User, UserQuota};
 use crate::status::StatusReason;
 use kube::ResourceExt;
 use std::collections::BTreeSet;
@@ -23,9 +23,16 @@ pub struct DesiredUser {
     pub roles: BTreeSet<Principal>,
     /// The quota, if any.
     pub quota: Option<Quota>,
+    /// How Kafka's clients log in, if they do.
+    pub sasl: Option<SaslMechanism>,
 }
 
 impl DesiredUser {
+    /// Whether the user needs a password with keys for SCRAM. PLAIN works with the token alone.
+    pub(super) fn needs_password(&self) -> bool {
+        self.sasl.is_some_and(|mechanism| mechanism != SaslMechanism::Plain)
+    }
+
     /// A user without any rights.
     pub(super) fn nothing(principal: &Principal) -> DesiredUser {
         DesiredUser {
@@ -34,12 +41,13 @@ impl DesiredUser {
             rules: BTreeSet::new(),
             roles: BTreeSet::new(),
             quota: None,
+            sasl: None,
         }
     }
 }
 
 /// The name of the resource's user.
-fn user_name(user: &User) -> String {
+pub(super) fn user_name(user: &User) -> String {
     user.spec.user_name.clone().unwrap_or_else(|| user.name_any())
 }
 
@@ -71,7 +79,7 @@ pub fn validate(user: &User) -> Result<DesiredUser, StatusReason> {
     let quota = spec.quota.as_ref().map(|wanted| quota(&principal, wanted)).transpose()?;
     let quota = quota.filter(|quota| !quota.is_unlimited());
     let secret = spec.secret_name.clone().unwrap_or_else(|| format!("{}-token", user.name_any()));
-    Ok(DesiredUser { principal, secret, rules, roles, quota })
+    Ok(DesiredUser { principal, secret, rules, roles, quota, sasl: spec.sasl_mechanism })
 }
 
 /// The access rules of permissions: one for each operation and resource.
@@ -154,6 +162,7 @@ mod tests {
                 permissions: Vec::new(),
                 roles: Vec::new(),
                 quota: None,
+                sasl_mechanism: None,
             },
         );
         user.metadata.namespace = Some("apps".to_owned());

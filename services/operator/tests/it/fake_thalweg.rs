@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use thalweg_client::NewTopic;
 use thalweg_core::ErrorCode;
-use thalweg_core::access::{AccessRule, Principal, Quota, TokenId, token_text};
+use thalweg_core::access::{AccessRule, Principal, Quota, TokenId, token_id, token_text};
 use thalweg_operator::thalweg::{
     BrokerView, CallError, ClusterApi, ClusterView, Connect, TokenView, TopicView, UserView,
 };
@@ -237,6 +237,18 @@ impl ClusterApi for FakeThalweg {
             format!("quota {} {} {} {}", quota.bytes_in, quota.bytes_out, quota.calls, quota.connections);
         self.change_user(&quota.principal, call, |found| {
             found.quota = (!quota.is_unlimited()).then(|| quota.clone());
+        })
+    }
+
+    async fn set_password(&self, user: &Principal, password: &str, replaces: bool) -> Result<(), CallError> {
+        assert_eq!(self.user_now(user.as_str()).has_password, replaces);
+        let call = format!("password of token {}", token_id(password).unwrap());
+        self.change_user(user, call, |found| (found.has_password, found.has_scram) = (true, true))
+    }
+
+    async fn remove_password(&self, user: &Principal) -> Result<(), CallError> {
+        self.change_user(user, "remove password".to_owned(), |found| {
+            (found.has_password, found.has_scram) = (false, false)
         })
     }
 

@@ -80,6 +80,51 @@ async fn a_deleted_secret_or_token_is_replaced() {
 }
 
 #[tokio::test]
+async fn a_user_for_kafkas_clients_has_its_token_as_password() {
+    let bench = bench().await;
+    let text = |key: &str| {
+        let value = bench.api.get(&secret_path("billing-token")).unwrap()["data"][key].clone();
+        let bytes: Option<k8s_openapi::ByteString> = serde_json::from_value(value).unwrap();
+        bytes.map(|bytes| String::from_utf8(bytes.0).unwrap())
+    };
+    let change = async |spec: Value| {
+        bench.put_user("billing", spec);
+        assert_eq!(status_and_reason(&bench.user("billing").await.unwrap().unwrap()), ("True", "InSync"));
+        bench.thalweg.take_calls()
+    };
+    let scram = json!({"saslMechanism": "SCRAM-SHA-512"});
+    change(json!({"saslMechanism": "PLAIN"})).await;
+    let token = text("token").unwrap();
+    assert_eq!(change(scram.clone()).await, ["password of token 0000000000000001"]);
+    let jaas = format!(
+        r#"org.apache.kafka.common.security.scram.ScramLoginModule required username="billing" password="{token}";"#
+    );
+    let keys = ["token", "username", "password", "sasl.mechanism", "sasl.jaas.config"];
+    assert_eq!(keys.map(|key| text(key).unwrap()), [&token, "billing", &token, "SCRAM-SHA-512", &jaas]);
+    assert_eq!(change(scram.clone()).await, Vec::<String>::new());
+
+    // A new token is also a new password.
+    bench.api.delete(&secret_path("billing-token"));
+    assert_eq!(change(scram.clone()).await[2], "password of token 0000000000000002");
+
+    assert_eq!(change(json!({})).await, ["remove password"]);
+    assert_eq!(keys.map(|key| text(key).is_some()), [true, false, false, false, false]);
+
+    // The password of somebody else stays.
+    bench.thalweg.lock().users.get_mut(USER).unwrap().has_password = true;
+    bench.put_user("billing", scram.clone());
+    assert_eq!(
+        status_and_reason(&bench.user("billing").await.unwrap().unwrap()),
+        ("False", "PasswordExists")
+    );
+    bench.thalweg.lock().users.get_mut(USER).unwrap().has_password = false;
+    change(scram).await;
+    bench.api.delete(&user_path("billing"));
+    assert_eq!(bench.user("billing").await.unwrap(), None);
+    assert!(!bench.thalweg.user_now(USER).has_password);
+}
+
+#[tokio::test]
 async fn what_others_have_made_is_never_changed() {
     let bench = bench().await;
     // A user of somebody else.
