@@ -2,6 +2,7 @@
 
 import json
 import re
+import secrets
 import signal
 import socket
 import subprocess
@@ -71,9 +72,13 @@ class Process:
 
     def restart(self, how: signal.Signals = signal.SIGTERM) -> None:
         """Stops the server with the signal, starts it again, and waits until it is ready."""
+        self.start_again(how)
+        self.wait_ready()
+
+    def start_again(self, how: signal.Signals) -> None:
+        """Stops the process with the signal, and starts it again with an empty log."""
         self.stop(how)
         self.child = self._spawn()
-        self.wait_ready()
 
     def __enter__(self) -> Self:
         return self
@@ -206,3 +211,31 @@ def create_certificates(binary: Path, directory: Path) -> tuple[Path, list[str]]
         subprocess.run([binary, "cert", *arguments], cwd=directory, stdout=subprocess.DEVNULL, check=True)
     ca, cert, key = (directory / "certs" / name for name in ("ca.crt", "localhost.crt", "localhost.key"))
     return ca, ["--tls=required", f"--tls-ca-file={ca}", f"--tls-cert-file={cert}", f"--tls-key-file={key}"]
+
+
+@dataclass
+class Secured:
+    """A cluster that needs TLS and a credential. The user alice and the client certificate may do everything."""
+
+    cluster: Cluster
+    # The folder with ca.crt, client.crt and client.key.
+    certs: Path
+    password: str
+    token: str
+
+
+@contextmanager
+def secured(binary: Path, *flags: str) -> Iterator[Secured]:
+    """Runs `thalweg dev` with TLS and access control."""
+    with tempfile.TemporaryDirectory() as name:
+        folder, password = Path(name), secrets.token_hex(16)
+        ca, tls = create_certificates(binary, folder)
+        subprocess.run([binary, "cert", "create-client", "client"], cwd=folder, stdout=subprocess.DEVNULL, check=True)
+        (folder / "admin").write_text(secrets.token_hex(16))
+        (folder / "password").write_text(password)
+        with dev(binary, *tls, "--access-control=required", f"--admin-token-file={folder}/admin", *flags) as cluster:
+            cluster.client_flags = [f"--tls-ca-file={ca}", f"--token-file={folder}/admin"]
+            cluster.run(f"user create alice --scram --password-file {folder}/password")
+            for principal in ("alice", "cert:client"):
+                cluster.run(f"acl add {principal} all * group:* transactional-id:* cluster")
+            yield Secured(cluster, ca.parent, password, cluster.run("token create alice").strip())

@@ -1,4 +1,4 @@
-"""Kafka's clients for Python against a cluster: each codec, a group, and a seek by time.
+"""Kafka's clients for Python against a cluster: each codec, a group, a seek by time, and transactions.
 
 python_clients.py BOOTSTRAP
 """
@@ -90,6 +90,25 @@ def confluent(topic, protocol):
     consumer.close()
 
 
+def transactions(topic):
+    """Both producers abort one transaction and commit the next."""
+    first = kafka.KafkaProducer(bootstrap_servers=BOOTSTRAP, transactional_id="kafka-python")
+    second = confluent_kafka.Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "confluent"})
+    for producer, send in ((first, first.send), (second, second.produce)):
+        producer.init_transactions()
+        for value, end in ((b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction)):
+            producer.begin_transaction()
+            send(topic, value)
+            producer.flush()
+            end()
+    first.close()
+    consumer = confluent_kafka.Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": topic})
+    consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
+    assert [message.value() for message in consumer.consume(2, TIMEOUT)] == [b"committed"] * 2
+    consumer.close()
+
+
+transactions("transactions")
 kafka_python("kafka-python")
 asyncio.run(aio("aiokafka"))
 confluent("confluent-classic", "classic")
