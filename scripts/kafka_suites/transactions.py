@@ -103,5 +103,6 @@ def flink(cluster: Cluster, folder: Path) -> None:
     if "halting" not in ended.stdout or not cluster.json("transaction list --state ongoing"):
         sys.exit(f"{ended.stderr}\nfailed: the job has not ended with an open transaction")
     next(servers_to_kill(cluster)).restart(signal.SIGKILL)
-    run([*job, str(max(folder.glob("*/chk-*/_metadata"), key=lambda file: file.stat().st_mtime).parent)])
-    expect_numbers(cluster, "output", count)
+    checkpoint = max(folder.glob("*/chk-*/_metadata"), key=lambda file: file.stat().st_mtime).parent
+    with Process("Flink", [*job, checkpoint]):
+        expect_numbers(cluster, "output", count)

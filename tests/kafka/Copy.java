@@ -9,7 +9,6 @@ import org.apache.flink.connector.base.DeliveryGuarantee;
 import org.apache.flink.connector.kafka.sink.KafkaRecordSerializationSchema;
 import org.apache.flink.connector.kafka.sink.KafkaSink;
 import org.apache.flink.connector.kafka.source.KafkaSource;
-import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
 import org.apache.flink.runtime.state.FunctionInitializationContext;
 import org.apache.flink.runtime.state.FunctionSnapshotContext;
 import org.apache.flink.streaming.api.checkpoint.CheckpointedFunction;
@@ -74,7 +73,6 @@ public final class Copy {
     var source = KafkaSource.<String>builder()
         .setBootstrapServers(arguments[0])
         .setTopics("input")
-        .setBounded(OffsetsInitializer.latest())
         .setValueOnlyDeserializer(new SimpleStringSchema());
     var records = KafkaRecordSerializationSchema.builder()
         .setTopic("output")

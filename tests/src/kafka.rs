@@ -264,6 +264,8 @@ pub fn end_request((id, producer, epoch): Transactional<'_>, commits: bool) -> k
 /// The error codes other than 0 anywhere in a response, in their order.
 pub fn codes(response: &impl std::fmt::Debug) -> Vec<i16> {
     let text = format!("{response:?}");
-    let code = |after: &str| after.split([',', ' ']).next().unwrap().parse().unwrap();
+    let code = |after: &str| {
+        after.split([',', ' ']).next().and_then(|code| code.parse().ok()).expect("a code is a number")
+    };
     text.split("error_code: ").skip(1).map(code).filter(|code| *code != 0).collect()
 }

@@ -80,12 +80,19 @@ impl Api {
             wire::OffsetCommitRequest::API_KEY,
             wire::JoinGroupRequest::API_KEY,
             wire::InitProducerIdRequest::API_KEY,
+        ];
+        self.changes_transaction() || harmful.iter().any(|key| key.value() == self.key)
+    }
+
+    /// Whether a request adds something to the open transaction of its producer, or ends it. A Produce is not counted.
+    pub(crate) fn changes_transaction(&self) -> bool {
+        let keys = [
             wire::AddPartitionsToTxnRequest::API_KEY,
             wire::AddOffsetsToTxnRequest::API_KEY,
             wire::TxnOffsetCommitRequest::API_KEY,
             wire::EndTxnRequest::API_KEY,
         ];
-        harmful.iter().any(|key| key.value() == self.key)
+        keys.iter().any(|key| key.value() == self.key)
     }
 
     /// The API of a request. ApiVersions is found in every version, because its answer names the right ones.

@@ -30,6 +30,23 @@ pub(crate) struct ProduceRequest {
     topics: Vec<(StrBytes, Vec<(i32, Bytes)>)>,
 }
 
+/// Reads the transactional id, with which the body of a Produce begins.
+fn transactional_id(header: &Header, body: &mut Decoder) -> Result<Option<StrBytes>, ProtocolError> {
+    let id = if header.is_flexible() {
+        body.read_compact_nullable_string()?
+    } else {
+        body.read_nullable_string()?
+    };
+    Ok(id.filter(|id| !id.is_empty()))
+}
+
+/// Whether the Produce in a frame has a transactional id.
+pub(crate) fn is_transactional(frame: Bytes) -> bool {
+    Header::decode(frame)
+        .and_then(|(header, mut body)| transactional_id(&header, &mut body))
+        .is_ok_and(|id| id.is_some())
+}
+
 /// Decodes a Produce. The library would limit each list by itself, so that a request of 100 MiB could take
 /// gigabytes. This limits all partitions together.
 pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceRequest, ProtocolError> {
@@ -40,7 +57,7 @@ pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceReques
     };
     let end_struct =
         |body: &mut Decoder| is_flexible.then(|| body.read_tagged_fields()).transpose().map(drop);
-    let id = if is_flexible { body.read_compact_nullable_string()? } else { body.read_nullable_string()? };
+    let transactional_id = transactional_id(header, &mut body)?;
     let (acks, timeout) = (body.read_i16()?, crate::fetch::millis(body.read_i32()?));
     let (mut topics, mut partitions) = (Vec::new(), 0);
     for _ in 0..count(&mut body)? {
@@ -63,7 +80,7 @@ pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceReques
         end_struct(&mut body)?;
         topics.push((name, batches));
     }
-    Ok(ProduceRequest { transactional_id: id.filter(|id| !id.is_empty()), acks, timeout, topics })
+    Ok(ProduceRequest { transactional_id, acks, timeout, topics })
 }
 
 /// For each partition, the first batch on this connection that was refused since the last accepted one.
@@ -82,6 +99,11 @@ impl RefusedPartitions {
         (crc32c::crc32c(topic.as_bytes()), partition)
     }
 
+    /// Whether an earlier batch of the producer was refused.
+    fn follows(&self, at: (u32, i32), producer: ProducerId, sequence: Sequence) -> bool {
+        self.0.get(&at).is_some_and(|first| first.0 == producer && first.1 < sequence)
+    }
+
     /// Notes the code of a batch, and returns the one to answer with. `stamp` gives the batch's producer and
     /// first sequence.
     fn note(
@@ -95,7 +117,7 @@ impl RefusedPartitions {
         }
         let Some((producer, sequence)) = stamp() else { return code };
         let at = Self::key(topic, partition);
-        let follows = self.0.get(&at).is_some_and(|first| first.0 == producer && first.1 < sequence);
+        let follows = self.follows(at, producer, sequence);
         match code {
             codes::UNKNOWN_PRODUCER_ID if follows => return codes::OUT_OF_ORDER_SEQUENCE_NUMBER,
             codes::NONE | codes::UNKNOWN_PRODUCER_ID => drop(self.0.remove(&at)),
@@ -151,8 +173,14 @@ async fn append(
     let only_verifies = version < JOINING_VERSION;
     let batches = Vec::from_iter(all.map(|(topic, partition, bytes)| {
         // The sequences of such a producer never begin again. But a batch must not pass one that was refused.
-        let may_start_anywhere =
-            only_verifies && !refused.0.contains_key(&RefusedPartitions::key(topic, partition));
+        let is_first = |header: BatchHeader| {
+            !refused.follows(
+                RefusedPartitions::key(topic, partition),
+                header.producer_id,
+                header.base_sequence,
+            )
+        };
+        let may_start_anywhere = only_verifies && BatchHeader::parse(&bytes).is_ok_and(is_first);
         TransactionalBatch { topic, partition, bytes, may_start_anywhere }
     }));
     operations.append_in_transaction(TransactionalWrite { id, only_verifies, batches }, *timeout).await

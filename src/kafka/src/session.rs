@@ -43,8 +43,18 @@ pub struct Head {
     pub kind: Kind,
     /// The name of its API.
     pub name: &'static str,
-    /// Whether it could undo what its client has done on another connection after it has closed this one.
-    pub is_harmful_if_late: bool,
+    /// Whether it must stop at once when its client closes the connection, because it could act on the client's next
+    /// transaction.
+    pub ends_with_connection: bool,
+    is_harmful_if_late: bool,
+}
+
+impl Head {
+    /// Whether the request in this whole frame could undo what its client has done on another connection after it has
+    /// closed this one.
+    pub fn is_harmful_if_late(&self, frame: &Bytes) -> bool {
+        self.is_harmful_if_late || (self.kind == Kind::Produce && produce::is_transactional(frame.clone()))
+    }
 }
 
 /// The answer to a greeting.
@@ -91,7 +101,13 @@ impl Session {
             };
             let size = usize::try_from(len).ok().filter(|size| *size <= MAX_GREETING_BYTES);
             let len = LEN_BYTES + size.ok_or(ProtocolError::Length { len, max: MAX_GREETING_BYTES })?;
-            return Ok(Some(Head { len, kind: Kind::Greeting, name: "", is_harmful_if_late: false }));
+            return Ok(Some(Head {
+                len,
+                kind: Kind::Greeting,
+                name: "",
+                ends_with_connection: false,
+                is_harmful_if_late: false,
+            }));
         }
         let Some((len, api)) = frame_head(received)? else { return Ok(None) };
         if self.sasl.is_running() && api.kind != Kind::Greeting {
@@ -100,7 +116,13 @@ impl Session {
                 api.name()
             )));
         }
-        Ok(Some(Head { len, kind: api.kind, name: api.name(), is_harmful_if_late: api.is_harmful_if_late() }))
+        Ok(Some(Head {
+            len,
+            kind: api.kind,
+            name: api.name(),
+            ends_with_connection: api.changes_transaction(),
+            is_harmful_if_late: api.is_harmful_if_late(),
+        }))
     }
 
     /// Answers the request of the kind [`Kind::Greeting`] in a whole frame. `has_transactions`: the cluster's feature

@@ -137,6 +137,15 @@ async fn a_connection_outlives_its_token_only_with_a_new_login() {
 async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "events", "--partitions", "1"]);
+    std::fs::write(secured.token_file("password"), "leaked password").unwrap();
+    secured.admin(&[
+        "user",
+        "create",
+        "alice",
+        "--scram",
+        "--password-file",
+        &secured.token_file("password"),
+    ]);
     let mut admin = secured.kafka_as("admin", ADMIN_TOKEN).await;
     let keys = message!(alter_user_scram_credentials_request::ScramCredentialUpsertion {
         name: "alice".into(),
@@ -154,6 +163,7 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
         ),
         [0; 0]
     );
+    assert_eq!(secured.kafka().await.log_in("alice", "leaked password").await.unwrap(), FAILED);
     let acl = |host: &str| {
         message!(create_acls_request::AclCreation {
             resource_type: 2,
@@ -170,6 +180,14 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
         .await
         .unwrap();
     assert_eq!(codes(&created), [42], "a rule for one host is refused, not widened");
+    let mut for_certificate = acl("*");
+    for_certificate.principal = "User:CN=app.example.com".into();
+    assert_eq!(
+        codes(
+            &admin.call(3, &message!(CreateAclsRequest { creations: vec![for_certificate] })).await.unwrap()
+        ),
+        [42]
+    );
     secured.admin(&["acl", "check", "alice", "write", "events"]);
     let quota = message!(alter_client_quotas_request::EntryData {
         entity: vec![message!(alter_client_quotas_request::EntityData {

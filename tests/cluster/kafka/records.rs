@@ -125,7 +125,7 @@ async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead()
     assert_eq!(read(1, 700_000).await, (0, vec![1, 2]), "another offset");
     assert_eq!(read(3, 1).await, (0, vec![3]));
     assert_eq!(read(4, 1 << 20).await, (0, vec![4, 5, 6]));
-    dev.cli(&["topic", "delete", "t", "--yes"]).run().ok();
+    dev.cli(&["topic", "delete", "t"]).run().ok();
     api.create_topic("t", 1, &[]).await;
     assert_eq!(read(7, 1 << 20).await, (1, vec![]), "nothing of the former topic");
 }

@@ -99,6 +99,17 @@ impl Producer {
         self.call(7, &request).await.topics[0].partitions[0].committed_offset
     }
 
+    /// Waits until all partitions have the marker of an abort.
+    async fn wait_until_aborted(&mut self) {
+        let describe = message!(DescribeTransactionsRequest { transactional_ids: vec!["a".into()] });
+        let aborted = async {
+            while &*self.call(0, &describe).await.transaction_states[0].transaction_state != "CompleteAbort" {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        within("the abort", aborted).await;
+    }
+
     async fn reconnect(&mut self, dev: &Dev) {
         self.kafka = connect(&Api::connect(dev).await).await;
     }
@@ -133,6 +144,7 @@ async fn late_requests_do_not_act_on_the_next_transaction() {
     assert_eq!(old.send("not added").await, [INVALID_TXN_STATE]);
     old.write("aborted").await;
     assert_eq!(old.end(false).await, 0);
+    old.wait_until_aborted().await;
     assert_eq!(old.send("late").await, [INVALID_TXN_STATE]);
     let late_offset = kafka::commit_in_transaction_request(old.who, "g", ("t", 0), 9);
     assert_eq!(codes(&old.call(3, &late_offset).await), [INVALID_TXN_STATE]);
@@ -178,13 +190,7 @@ async fn a_producer_goes_on_after_its_transaction_has_timed_out() {
     let (dev, api) = start().await;
     let mut producer = Producer::open(&api, false, 1_000).await;
     producer.write("too slow").await;
-    let describe = message!(DescribeTransactionsRequest { transactional_ids: vec!["a".into()] });
-    let aborted = async {
-        while &*producer.call(0, &describe).await.transaction_states[0].transaction_state != "CompleteAbort" {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    within("the timeout", aborted).await;
+    producer.wait_until_aborted().await;
     assert_eq!(producer.end(true).await, PRODUCER_FENCED);
     let mut again = kafka::init_request("a", 60_000);
     (_, again.producer_id, again.producer_epoch) = producer.who;

@@ -127,6 +127,14 @@ spec:
                     type: string
                   maxItems: 50
                   type: array
+                saslMechanism:
+                  description: "How Kafka's clients log in as the user. The Secret then also has the keys username, password, sasl.mechanism and sasl.jaas.config."
+                  enum:
+                    - PLAIN
+                    - SCRAM-SHA-256
+                    - SCRAM-SHA-512
+                    - null
+                  type: string
                 secretName:
                   description: "The Secret for the user's token, which the operator creates. Default: the resource's name with -token at the end. Does not change."
                   maxLength: 253
@@ -197,6 +205,9 @@ spec:
                   default: {}
                   description: "What the operator has given to the user."
                   properties:
+                    password:
+                      description: "Whether the user has a password from the operator."
+                      type: boolean
                     permissions:
                       description: "The permissions, each with one operation and one resource."
                       items:

@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::IoSlice;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
@@ -74,9 +75,12 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(&port, to, to_answer);
     tokio::pin!(answering);
+    let ends_with_connection = AtomicBool::new(false);
     let beginning = async {
         tokio::select! {
-            Err(end) = begin_all(&port, from, login, &ahead, begun) => (end, AFTER_CLOSE),
+            Err(end) = begin_all(&port, from, login, &ahead, begun, &ends_with_connection) => {
+                (end, if ends_with_connection.load(Ordering::Relaxed) { Duration::ZERO } else { AFTER_CLOSE })
+            }
             end = login_ended => (end, Duration::ZERO),
             () = ahead.expire() => (End::Closed, AFTER_CLOSE),
             () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
@@ -97,13 +101,14 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     }
 }
 
-/// Reads the requests and begins them.
+/// Reads the requests and begins them. `ends_with_connection` gets that field of the newest one.
 async fn begin_all(
     port: &KafkaPort,
     from: impl AsyncRead + Unpin,
     mut login: Login<'_>,
     ahead: &Arc<ReadAhead>,
     begun: mpsc::Sender<Begun>,
+    ends_with_connection: &AtomicBool,
 ) -> Result<Infallible, End> {
     let (mut frames, mut session) = (Frames::new(port, from), Session::new(Arc::clone(&port.settings)));
     let in_flight = ByteBudget::new(port.in_flight_bytes);
@@ -136,6 +141,7 @@ async fn begin_all(
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
         let frame = read_frame(port, &mut frames, head).await?;
         login.note_request();
+        ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());
         let (answer, refusal) = match &call {
             Some(call) => (session.begin(frame, Arc::<Call>::clone(call)).await?, None),
@@ -172,7 +178,7 @@ async fn read_frame(
         port.operations.room_for_writes().await;
     }
     // If this broker was paused, the client may have given up and used another one.
-    if head.is_harmful_if_late && unconstrained(frames.closed()).now_or_never().is_some() {
+    if head.is_harmful_if_late(&frame) && unconstrained(frames.closed()).now_or_never().is_some() {
         return Err(End::Closed);
     }
     Ok(frame)

@@ -71,6 +71,13 @@ pub async fn append(
     let joining =
         write.batches.iter().zip(&admitted).filter(|(_, admitted)| matches!(admitted, Ok((_, true))));
     let joining = Vec::from_iter(joining.map(|(batch, _)| (batch.topic, batch.partition)));
+    // If a marker arrives during the call, the answer may be about the next transaction.
+    let verified = transaction.as_ref().filter(|_| write.only_verifies).map(|of| of.producer_id);
+    let last_marker = |admitted: &Result<(Arc<Partition>, bool), ApiError>| match admitted {
+        Ok((partition, true)) => partition.log().last_marker(verified?),
+        _ => None,
+    };
+    let markers_before = Vec::from_iter(admitted.iter().map(last_marker));
     // The markers in this value are synced together with the batches.
     let joined = match transaction.filter(|_| !joining.is_empty()) {
         Some(of) => {
@@ -79,13 +86,14 @@ pub async fn append(
         None => None,
     };
     let mut appender = Appender::new(Writer::Client(caller.access.clone()));
-    let append = |(batch, admitted): (TransactionalBatch<'_>, Result<_, ApiError>)| {
+    let append = |((batch, admitted), before): ((TransactionalBatch<'_>, Result<_, ApiError>), _)| {
+        let is_overtaken = last_marker(&admitted) != before;
         let (partition, joins): (Arc<Partition>, bool) = admitted?;
         let joined = joined.as_ref().filter(|_| joins).map(|joined| joined.as_ref().map_err(ApiError::clone));
-        let confirmed_after = joined.transpose()?.map(|(_, last_marker)| *last_marker);
+        let confirmed_after = joined.transpose()?.map(|(_, number)| *number).filter(|_| !is_overtaken);
         appender.shared_epoch =
             Some(SharedEpochRules { confirmed_after, may_start_anywhere: batch.may_start_anywhere });
         appender.write(writes, &partition, batch.bytes, Acks::All, writes.engine.clock.now(), "records")
     };
-    write.batches.into_iter().zip(admitted).map(append).collect()
+    write.batches.into_iter().zip(admitted).zip(markers_before).map(append).collect()
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::transaction::{Outcome, ProducerIdentity};
 use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicPartition};
 use thalweg_partition::problems::ProblemKind;
+use thalweg_proto::internal::v1::FoundOutcome;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
 
@@ -19,7 +20,10 @@ pub async fn everywhere(
     request: v1::ResolveTransactionRequest,
 ) -> Result<v1::ResolveTransactionResponse, ApiError> {
     let (who, outcome) = parse(request)?;
-    check_unknown(transactions, caller, who, outcome).await?;
+    if let Some(shard) = shards::all(transactions).into_iter().next() {
+        let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
+        check_unknown(transactions, caller, vec![(who, &nowhere, -1)], outcome).await?;
+    }
     let is_other = |id: &BrokerId| *id != transactions.config.node_id;
     let image = transactions.engine.metadata.snapshot();
     let others = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).filter(is_other);
@@ -56,6 +60,16 @@ pub async fn here(
         return Err(error);
     }
     found.retain(|open| open.who == who);
+    // In a shared epoch, each partition can have another transaction open.
+    for some in found.chunks(open::MAX_ASKED) {
+        check_unknown(
+            transactions,
+            caller,
+            some.iter().map(|open| (who, &open.at, open.last_marker)).collect(),
+            outcome,
+        )
+        .await?;
+    }
     let ends: Vec<_> =
         found.iter().map(|open| open::end(transactions, caller, open, outcome, None)).collect();
     join_all(ends).await.into_iter().collect::<Result<(), _>>()?;
@@ -68,17 +82,21 @@ fn parse(request: v1::ResolveTransactionRequest) -> Result<(ProducerIdentity, Ou
     Ok((ProducerIdentity { id, epoch }, check::outcome(request.outcome)?))
 }
 
-/// Checks that no coordinator contradicts the outcome, now or later.
+/// Checks that no coordinator contradicts the outcome, now or later. See [`open::ask`] for `open`.
 async fn check_unknown(
     transactions: &Transactions,
     caller: &Caller,
-    who: ProducerIdentity,
+    open: Vec<(ProducerIdentity, &TopicPartition, i32)>,
     outcome: Outcome,
 ) -> Result<(), ApiError> {
-    let Some(shard) = shards::all(transactions).into_iter().next() else { return Ok(()) };
-    let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
-    let (mut known, failed) = open::ask(transactions, caller, [(who, &nowhere, -1)].into_iter()).await;
-    let Some(found) = known.pop().flatten() else { return failed.map_or(Ok(()), Err) };
+    let (known, failed) = open::ask(transactions, caller, open.into_iter()).await;
+    known.iter().try_for_each(|found| match found {
+        Some(found) => check_agrees(found, outcome),
+        None => failed.clone().map_or(Ok(()), Err),
+    })
+}
+
+fn check_agrees(found: &FoundOutcome, outcome: Outcome) -> Result<(), ApiError> {
     let id = &found.transactional_id;
     let message = match check::outcome(found.outcome) {
         Ok(known) if known == outcome => return Ok(()),

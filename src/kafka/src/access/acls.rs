@@ -112,6 +112,10 @@ fn to_rule(acl: &AclCreation) -> Result<v1::AccessRule, ApiError> {
     let mistake = match rule.mistake() {
         _ if &*acl.host != "*" => "a rule applies to all hosts; name the host *".to_owned(),
         _ if *acl.principal != spelled => format!("write the principal as {spelled}"),
+        // Kafka's name for a certificate. Such a rule would apply to nobody.
+        _ if acl.principal.starts_with("User:CN=") => {
+            "write the principal of a certificate as cert:NAME".to_owned()
+        }
         _ if acl.resource_name.is_empty() => "name the resource".to_owned(),
         Some(mistake) => mistake,
         None => return Ok(rule_to_proto(&rule)),

@@ -10,8 +10,8 @@ use crate::producer_state::{EndedTransaction, ProducerBatch, SequenceCheck, Shar
 use crate::segment::{Scanned, Segment};
 use std::io::IoSlice;
 use std::iter::Peekable;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
 use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{LeaderEpoch, Moment, Offset, Timestamp};
@@ -95,7 +95,12 @@ impl Log {
                 duplicate: true,
             });
         }
-        if self.write_as_leader(appender, &config, &stamped, None, now)? {
+        let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now)?;
+        if let Some(number) = rules.and_then(|rules| rules.confirmed_after) {
+            appender.producers.note_earlier_markers(header.producer_id, number);
+        }
+        drop(appender);
+        if wants_flush {
             self.request_flush();
         }
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
@@ -129,7 +134,7 @@ impl Log {
     /// caller must request a sync.
     pub(super) fn write_as_leader(
         &self,
-        mut appender: MutexGuard<'_, Appender>,
+        appender: &mut Appender,
         config: &LogConfig,
         batch: &StampedBatch<'_>,
         marker: Option<&EndMarker>,
@@ -138,16 +143,16 @@ impl Log {
         let StampedBatch { header, bytes, batch } = batch;
         let incoming =
             Incoming { size: header.size() as u64, last_offset: header.last_offset(), written: now };
-        let segment = self.segment_for(&mut appender, config, &incoming)?;
+        let segment = self.segment_for(appender, config, &incoming)?;
         // This is correct even if the write fails, because the epoch starts here.
-        self.note_epoch(&mut appender, header.leader_epoch, header.base_offset);
+        self.note_epoch(appender, header.leader_epoch, header.base_offset);
         let mut slices = [IoSlice::new(bytes), IoSlice::new(batch.body())];
         self.write(&segment, config, &mut slices, incoming.size)?;
         let position = segment.size();
         segment.publish(std::iter::once(Scanned { header: *header, position }));
         self.tail.push(header, bytes, || batch.bytes().slice(HEADER_LEN..));
-        self.appended(&mut appender, std::iter::once((header, marker.copied())), now, now);
-        Ok(self.wants_flush(&appender, config))
+        self.appended(appender, std::iter::once((header, marker.copied())), now, now);
+        Ok(self.wants_flush(appender, config))
     }
 
     /// Appends batches that a follower received from the leader of `epoch`. The batches are whole, have their

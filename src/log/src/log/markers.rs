@@ -97,7 +97,8 @@ impl Log {
         let duplicate = check == MarkerCheck::Repeated;
         if !duplicate {
             let stamped = stamp(&batch, base, epoch, config.message_timestamp_type, wall);
-            let wants_flush = self.write_as_leader(appender, &config, &stamped, Some(&marker), now)?;
+            let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, Some(&marker), now)?;
+            drop(appender);
             // With `write.caching`, this is the sync of `flush.messages`, which the caller does not know
             // about.
             if wants_flush && (flush == Flush::Now || config.write_caching) {
@@ -106,6 +107,11 @@ impl Log {
         }
         let log_append_time = Timestamp::NONE;
         Ok(Appended { base_offset: at, last_offset: at, log_append_time, log_start_offset, duplicate })
+    }
+
+    /// The number of the producer's last marker; `None` if the producer is not known.
+    pub fn last_marker(&self, id: ProducerId) -> Option<i32> {
+        self.appender().producers.get(id).map(|entry| entry.coordinator_epoch)
     }
 
     /// Whether the producer has a transaction of this epoch open here.

@@ -194,6 +194,14 @@ impl ProducerStates {
         }
     }
 
+    /// Notes that the producer's markers up to this number belong to earlier transactions than its open one. The
+    /// partition may have missed them, and then a late copy must not end this transaction.
+    pub fn note_earlier_markers(&mut self, id: ProducerId, number: i32) {
+        if let Some(entry) = self.producers.get_mut(&id) {
+            entry.coordinator_epoch = entry.coordinator_epoch.max(number);
+        }
+    }
+
     /// Applies the marker at `offset`. Returns the transaction that it ends. `None` if the transaction has no
     /// records in this partition.
     pub fn apply_end_marker(

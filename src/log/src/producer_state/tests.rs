@@ -147,6 +147,8 @@ fn in_a_shared_epoch_a_late_marker_or_batch_does_not_act_on_the_next_transaction
     states.apply(&nth(1), NOW);
     assert_eq!(states.check_marker(&marker(4)), Ok(MarkerCheck::Repeated));
     assert_eq!(states.check_marker(&marker(5)), Ok(MarkerCheck::Append));
+    states.note_earlier_markers(ProducerId(7), 5);
+    assert_eq!(states.check_marker(&marker(5)), Ok(MarkerCheck::Repeated), "the partition had missed it");
 }
 
 #[test]

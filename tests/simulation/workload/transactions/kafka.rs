@@ -110,7 +110,8 @@ impl KafkaCalls {
 
     /// Returns the offset of the first record.
     pub async fn produce(&mut self, request: &proto::ProduceRequest) -> Result<i64, ErrorCode> {
-        let (topic, index, producer) = (&request.topic, request.partition(), request.producer.unwrap());
+        let (topic, index, producer) =
+            (&request.topic, request.partition(), request.producer.expect("it is in a transaction"));
         let who = (request.transactional_id.as_str(), producer.producer_id, producer.producer_epoch as i16);
         if !self.is_new {
             self.repeat([3; 2], &kafka::add_partition_request(who, topic, index), None).await?;
@@ -135,7 +136,7 @@ impl KafkaCalls {
     /// Adds offsets of a group to the transaction.
     pub async fn add_offsets(&mut self, request: &proto::AddOffsetsRequest) -> Result<(), ErrorCode> {
         let who = (request.transactional_id.as_str(), request.producer_id, request.producer_epoch as i16);
-        let commit = request.commit.as_ref().unwrap();
+        let commit = request.commit.as_ref().expect("it has offsets");
         if !self.is_new {
             self.repeat([3; 2], &kafka::add_group_request(who, &commit.group_id), None).await?;
         }
