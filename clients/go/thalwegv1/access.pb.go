@@ -47,6 +47,10 @@ const (
 	AccessOperation_ACCESS_OPERATION_ALTER_CONFIGS AccessOperation = 9
 	// Run the cluster: drain brokers, move partitions, elect leaders. Only for the cluster. Included in ALTER.
 	AccessOperation_ACCESS_OPERATION_OPERATE AccessOperation = 10
+	// Has no effect. Kafka's tools store rules with it. Only for the cluster.
+	AccessOperation_ACCESS_OPERATION_IDEMPOTENT_WRITE AccessOperation = 11
+	// Has no effect. Kafka's tools store rules with it. Only for the cluster.
+	AccessOperation_ACCESS_OPERATION_CLUSTER_ACTION AccessOperation = 12
 )
 
 // Enum value maps for AccessOperation.
@@ -63,6 +67,8 @@ var (
 		8:  "ACCESS_OPERATION_DESCRIBE_CONFIGS",
 		9:  "ACCESS_OPERATION_ALTER_CONFIGS",
 		10: "ACCESS_OPERATION_OPERATE",
+		11: "ACCESS_OPERATION_IDEMPOTENT_WRITE",
+		12: "ACCESS_OPERATION_CLUSTER_ACTION",
 	}
 	AccessOperation_value = map[string]int32{
 		"ACCESS_OPERATION_UNSPECIFIED":      0,
@@ -76,6 +82,8 @@ var (
 		"ACCESS_OPERATION_DESCRIBE_CONFIGS": 8,
 		"ACCESS_OPERATION_ALTER_CONFIGS":    9,
 		"ACCESS_OPERATION_OPERATE":          10,
+		"ACCESS_OPERATION_IDEMPOTENT_WRITE": 11,
+		"ACCESS_OPERATION_CLUSTER_ACTION":   12,
 	}
 )
 
@@ -704,7 +712,10 @@ type CreateUserRequest struct {
 	// The name: `user:NAME`.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The password: 8 to 1,024 bytes.
-	Password      string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	Password string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	// Whether Kafka's clients can also log in with SCRAM. The cluster then stores keys from which a weak password is
+	// much easier to guess than from its hash.
+	Scram         bool `protobuf:"varint,3,opt,name=scram,proto3" json:"scram,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -751,6 +762,13 @@ func (x *CreateUserRequest) GetPassword() string {
 		return x.Password
 	}
 	return ""
+}
+
+func (x *CreateUserRequest) GetScram() bool {
+	if x != nil {
+		return x.Scram
+	}
+	return false
 }
 
 // The user is created, and has the rights that the access rules give to its principal.
@@ -881,7 +899,9 @@ type UserDescription struct {
 	// When the password was set, in milliseconds since 1970.
 	PasswordSetAtMs int64 `protobuf:"varint,2,opt,name=password_set_at_ms,json=passwordSetAtMs,proto3" json:"password_set_at_ms,omitempty"`
 	// The number of logins that have not expired.
-	LoginCount    uint32 `protobuf:"varint,3,opt,name=login_count,json=loginCount,proto3" json:"login_count,omitempty"`
+	LoginCount uint32 `protobuf:"varint,3,opt,name=login_count,json=loginCount,proto3" json:"login_count,omitempty"`
+	// The mechanisms of SCRAM with which Kafka's clients can log in as the user.
+	Scram         []*ScramDescription `protobuf:"bytes,4,rep,name=scram,proto3" json:"scram,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,20 +957,84 @@ func (x *UserDescription) GetLoginCount() uint32 {
 	return 0
 }
 
+func (x *UserDescription) GetScram() []*ScramDescription {
+	if x != nil {
+		return x.Scram
+	}
+	return nil
+}
+
+// A user's keys for one mechanism of SCRAM, without the keys.
+type ScramDescription struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+	Mechanism string `protobuf:"bytes,1,opt,name=mechanism,proto3" json:"mechanism,omitempty"`
+	// How often the password is hashed.
+	Iterations    uint32 `protobuf:"varint,2,opt,name=iterations,proto3" json:"iterations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScramDescription) Reset() {
+	*x = ScramDescription{}
+	mi := &file_thalweg_v1_access_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScramDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScramDescription) ProtoMessage() {}
+
+func (x *ScramDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_access_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScramDescription.ProtoReflect.Descriptor instead.
+func (*ScramDescription) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ScramDescription) GetMechanism() string {
+	if x != nil {
+		return x.Mechanism
+	}
+	return ""
+}
+
+func (x *ScramDescription) GetIterations() uint32 {
+	if x != nil {
+		return x.Iterations
+	}
+	return 0
+}
+
 // A new password.
 type SetPasswordRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The user: `user:NAME`.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The new password: 8 to 1,024 bytes.
-	Password      string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	Password string `protobuf:"bytes,2,opt,name=password,proto3" json:"password,omitempty"`
+	// Whether Kafka's clients can also log in with SCRAM. Absent: as before.
+	Scram         *bool `protobuf:"varint,3,opt,name=scram,proto3,oneof" json:"scram,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[13]
+	mi := &file_thalweg_v1_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1046,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[13]
+	mi := &file_thalweg_v1_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1059,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetPasswordRequest) GetPrincipal() string {
@@ -992,6 +1076,13 @@ func (x *SetPasswordRequest) GetPassword() string {
 	return ""
 }
 
+func (x *SetPasswordRequest) GetScram() bool {
+	if x != nil && x.Scram != nil {
+		return *x.Scram
+	}
+	return false
+}
+
 // The password is changed.
 type SetPasswordResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1001,7 +1092,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[14]
+	mi := &file_thalweg_v1_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1104,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[14]
+	mi := &file_thalweg_v1_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1117,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{15}
 }
 
 // A user to delete.
@@ -1040,7 +1131,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[15]
+	mi := &file_thalweg_v1_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1143,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[15]
+	mi := &file_thalweg_v1_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1156,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteUserRequest) GetPrincipal() string {
@@ -1084,7 +1175,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[16]
+	mi := &file_thalweg_v1_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1187,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[16]
+	mi := &file_thalweg_v1_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1200,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{17}
 }
 
 // Access rules to add.
@@ -1123,7 +1214,7 @@ type AddAccessRulesRequest struct {
 
 func (x *AddAccessRulesRequest) Reset() {
 	*x = AddAccessRulesRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[17]
+	mi := &file_thalweg_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1226,7 @@ func (x *AddAccessRulesRequest) String() string {
 func (*AddAccessRulesRequest) ProtoMessage() {}
 
 func (x *AddAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[17]
+	mi := &file_thalweg_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1239,7 @@ func (x *AddAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*AddAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddAccessRulesRequest) GetRules() []*AccessRule {
@@ -1167,7 +1258,7 @@ type AddAccessRulesResponse struct {
 
 func (x *AddAccessRulesResponse) Reset() {
 	*x = AddAccessRulesResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[18]
+	mi := &file_thalweg_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1270,7 @@ func (x *AddAccessRulesResponse) String() string {
 func (*AddAccessRulesResponse) ProtoMessage() {}
 
 func (x *AddAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[18]
+	mi := &file_thalweg_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1283,7 @@ func (x *AddAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*AddAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 // Access rules to remove.
@@ -1206,7 +1297,7 @@ type RemoveAccessRulesRequest struct {
 
 func (x *RemoveAccessRulesRequest) Reset() {
 	*x = RemoveAccessRulesRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[19]
+	mi := &file_thalweg_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1309,7 @@ func (x *RemoveAccessRulesRequest) String() string {
 func (*RemoveAccessRulesRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[19]
+	mi := &file_thalweg_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1322,7 @@ func (x *RemoveAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveAccessRulesRequest) GetRules() []*AccessRule {
@@ -1252,7 +1343,7 @@ type RemoveAccessRulesResponse struct {
 
 func (x *RemoveAccessRulesResponse) Reset() {
 	*x = RemoveAccessRulesResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[20]
+	mi := &file_thalweg_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1355,7 @@ func (x *RemoveAccessRulesResponse) String() string {
 func (*RemoveAccessRulesResponse) ProtoMessage() {}
 
 func (x *RemoveAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[20]
+	mi := &file_thalweg_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1368,7 @@ func (x *RemoveAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveAccessRulesResponse) GetRemoved() []*AccessRule {
@@ -1302,7 +1393,7 @@ type ListAccessRulesRequest struct {
 
 func (x *ListAccessRulesRequest) Reset() {
 	*x = ListAccessRulesRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[21]
+	mi := &file_thalweg_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1405,7 @@ func (x *ListAccessRulesRequest) String() string {
 func (*ListAccessRulesRequest) ProtoMessage() {}
 
 func (x *ListAccessRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[21]
+	mi := &file_thalweg_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1418,7 @@ func (x *ListAccessRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRulesRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRulesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListAccessRulesRequest) GetPrincipal() string {
@@ -1362,7 +1453,7 @@ type ListAccessRulesResponse struct {
 
 func (x *ListAccessRulesResponse) Reset() {
 	*x = ListAccessRulesResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[22]
+	mi := &file_thalweg_v1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1465,7 @@ func (x *ListAccessRulesResponse) String() string {
 func (*ListAccessRulesResponse) ProtoMessage() {}
 
 func (x *ListAccessRulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[22]
+	mi := &file_thalweg_v1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1478,7 @@ func (x *ListAccessRulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRulesResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessRulesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{22}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListAccessRulesResponse) GetRules() []*AccessRule {
@@ -1410,7 +1501,7 @@ type RoleMember struct {
 
 func (x *RoleMember) Reset() {
 	*x = RoleMember{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[23]
+	mi := &file_thalweg_v1_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1513,7 @@ func (x *RoleMember) String() string {
 func (*RoleMember) ProtoMessage() {}
 
 func (x *RoleMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[23]
+	mi := &file_thalweg_v1_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1526,7 @@ func (x *RoleMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoleMember.ProtoReflect.Descriptor instead.
 func (*RoleMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{23}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RoleMember) GetRole() string {
@@ -1465,7 +1556,7 @@ type AlterRolesRequest struct {
 
 func (x *AlterRolesRequest) Reset() {
 	*x = AlterRolesRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[24]
+	mi := &file_thalweg_v1_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1568,7 @@ func (x *AlterRolesRequest) String() string {
 func (*AlterRolesRequest) ProtoMessage() {}
 
 func (x *AlterRolesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[24]
+	mi := &file_thalweg_v1_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1581,7 @@ func (x *AlterRolesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterRolesRequest.ProtoReflect.Descriptor instead.
 func (*AlterRolesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{24}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AlterRolesRequest) GetAdd() []*RoleMember {
@@ -1516,7 +1607,7 @@ type AlterRolesResponse struct {
 
 func (x *AlterRolesResponse) Reset() {
 	*x = AlterRolesResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[25]
+	mi := &file_thalweg_v1_access_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1619,7 @@ func (x *AlterRolesResponse) String() string {
 func (*AlterRolesResponse) ProtoMessage() {}
 
 func (x *AlterRolesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[25]
+	mi := &file_thalweg_v1_access_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1632,7 @@ func (x *AlterRolesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterRolesResponse.ProtoReflect.Descriptor instead.
 func (*AlterRolesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{25}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{26}
 }
 
 // Which roles to list. An empty field selects all.
@@ -1557,7 +1648,7 @@ type ListRolesRequest struct {
 
 func (x *ListRolesRequest) Reset() {
 	*x = ListRolesRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[26]
+	mi := &file_thalweg_v1_access_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1660,7 @@ func (x *ListRolesRequest) String() string {
 func (*ListRolesRequest) ProtoMessage() {}
 
 func (x *ListRolesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[26]
+	mi := &file_thalweg_v1_access_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1673,7 @@ func (x *ListRolesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolesRequest.ProtoReflect.Descriptor instead.
 func (*ListRolesRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{26}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListRolesRequest) GetRole() string {
@@ -1610,7 +1701,7 @@ type ListRolesResponse struct {
 
 func (x *ListRolesResponse) Reset() {
 	*x = ListRolesResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[27]
+	mi := &file_thalweg_v1_access_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1713,7 @@ func (x *ListRolesResponse) String() string {
 func (*ListRolesResponse) ProtoMessage() {}
 
 func (x *ListRolesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[27]
+	mi := &file_thalweg_v1_access_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1726,7 @@ func (x *ListRolesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRolesResponse.ProtoReflect.Descriptor instead.
 func (*ListRolesResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{27}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListRolesResponse) GetMembers() []*RoleMember {
@@ -1666,7 +1757,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[28]
+	mi := &file_thalweg_v1_access_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1769,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[28]
+	mi := &file_thalweg_v1_access_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1782,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{28}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Quota) GetPrincipal() string {
@@ -1738,7 +1829,7 @@ type LogoutRequest struct {
 
 func (x *LogoutRequest) Reset() {
 	*x = LogoutRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[29]
+	mi := &file_thalweg_v1_access_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1841,7 @@ func (x *LogoutRequest) String() string {
 func (*LogoutRequest) ProtoMessage() {}
 
 func (x *LogoutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[29]
+	mi := &file_thalweg_v1_access_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1854,7 @@ func (x *LogoutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogoutRequest.ProtoReflect.Descriptor instead.
 func (*LogoutRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{29}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{30}
 }
 
 // The caller's login has ended.
@@ -1775,7 +1866,7 @@ type LogoutResponse struct {
 
 func (x *LogoutResponse) Reset() {
 	*x = LogoutResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[30]
+	mi := &file_thalweg_v1_access_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1787,7 +1878,7 @@ func (x *LogoutResponse) String() string {
 func (*LogoutResponse) ProtoMessage() {}
 
 func (x *LogoutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[30]
+	mi := &file_thalweg_v1_access_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1800,7 +1891,7 @@ func (x *LogoutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogoutResponse.ProtoReflect.Descriptor instead.
 func (*LogoutResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{30}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{31}
 }
 
 // The quota to set.
@@ -1814,7 +1905,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[31]
+	mi := &file_thalweg_v1_access_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1917,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[31]
+	mi := &file_thalweg_v1_access_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1930,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{31}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -1858,7 +1949,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[32]
+	mi := &file_thalweg_v1_access_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +1961,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[32]
+	mi := &file_thalweg_v1_access_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +1974,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{32}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{33}
 }
 
 // Asks for all quotas.
@@ -1895,7 +1986,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[33]
+	mi := &file_thalweg_v1_access_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +1998,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[33]
+	mi := &file_thalweg_v1_access_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +2011,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{33}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{34}
 }
 
 // The quotas.
@@ -1934,7 +2025,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[34]
+	mi := &file_thalweg_v1_access_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2037,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[34]
+	mi := &file_thalweg_v1_access_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2050,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{34}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*Quota {
@@ -1986,7 +2077,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[35]
+	mi := &file_thalweg_v1_access_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2089,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[35]
+	mi := &file_thalweg_v1_access_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2102,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{35}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -2057,7 +2148,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[36]
+	mi := &file_thalweg_v1_access_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2160,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[36]
+	mi := &file_thalweg_v1_access_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2173,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{36}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -2115,7 +2206,7 @@ type DescribeCallerRequest struct {
 
 func (x *DescribeCallerRequest) Reset() {
 	*x = DescribeCallerRequest{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[37]
+	mi := &file_thalweg_v1_access_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2218,7 @@ func (x *DescribeCallerRequest) String() string {
 func (*DescribeCallerRequest) ProtoMessage() {}
 
 func (x *DescribeCallerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[37]
+	mi := &file_thalweg_v1_access_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2231,7 @@ func (x *DescribeCallerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCallerRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCallerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{37}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{38}
 }
 
 // The caller, as this broker knows it.
@@ -2158,7 +2249,7 @@ type DescribeCallerResponse struct {
 
 func (x *DescribeCallerResponse) Reset() {
 	*x = DescribeCallerResponse{}
-	mi := &file_thalweg_v1_access_proto_msgTypes[38]
+	mi := &file_thalweg_v1_access_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2261,7 @@ func (x *DescribeCallerResponse) String() string {
 func (*DescribeCallerResponse) ProtoMessage() {}
 
 func (x *DescribeCallerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_access_proto_msgTypes[38]
+	mi := &file_thalweg_v1_access_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2274,7 @@ func (x *DescribeCallerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCallerResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCallerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{38}
+	return file_thalweg_v1_access_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DescribeCallerResponse) GetPrincipal() string {
@@ -2244,22 +2335,31 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\v2\x1c.thalweg.v1.TokenDescriptionR\x06tokens\"$\n" +
 	"\x12DeleteTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
-	"\x13DeleteTokenResponse\"M\n" +
+	"\x13DeleteTokenResponse\"c\n" +
 	"\x11CreateUserRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x14\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\x12\x14\n" +
+	"\x05scram\x18\x03 \x01(\bR\x05scram\"\x14\n" +
 	"\x12CreateUserResponse\"\x12\n" +
 	"\x10ListUsersRequest\"F\n" +
 	"\x11ListUsersResponse\x121\n" +
-	"\x05users\x18\x01 \x03(\v2\x1b.thalweg.v1.UserDescriptionR\x05users\"}\n" +
+	"\x05users\x18\x01 \x03(\v2\x1b.thalweg.v1.UserDescriptionR\x05users\"\xb1\x01\n" +
 	"\x0fUserDescription\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12+\n" +
 	"\x12password_set_at_ms\x18\x02 \x01(\x03R\x0fpasswordSetAtMs\x12\x1f\n" +
 	"\vlogin_count\x18\x03 \x01(\rR\n" +
-	"loginCount\"N\n" +
+	"loginCount\x122\n" +
+	"\x05scram\x18\x04 \x03(\v2\x1c.thalweg.v1.ScramDescriptionR\x05scram\"P\n" +
+	"\x10ScramDescription\x12\x1c\n" +
+	"\tmechanism\x18\x01 \x01(\tR\tmechanism\x12\x1e\n" +
+	"\n" +
+	"iterations\x18\x02 \x01(\rR\n" +
+	"iterations\"s\n" +
 	"\x12SetPasswordRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x15\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\x12\x19\n" +
+	"\x05scram\x18\x03 \x01(\bH\x00R\x05scram\x88\x01\x01B\b\n" +
+	"\x06_scram\"\x15\n" +
 	"\x13SetPasswordResponse\"1\n" +
 	"\x11DeleteUserRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\"\x14\n" +
@@ -2317,7 +2417,7 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\x16DescribeCallerResponse\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12\"\n" +
-	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser*\xe2\x02\n" +
+	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser*\xae\x03\n" +
 	"\x0fAccessOperation\x12 \n" +
 	"\x1cACCESS_OPERATION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACCESS_OPERATION_ALL\x10\x01\x12\x19\n" +
@@ -2330,7 +2430,9 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"!ACCESS_OPERATION_DESCRIBE_CONFIGS\x10\b\x12\"\n" +
 	"\x1eACCESS_OPERATION_ALTER_CONFIGS\x10\t\x12\x1c\n" +
 	"\x18ACCESS_OPERATION_OPERATE\x10\n" +
-	"*\x9e\x01\n" +
+	"\x12%\n" +
+	"!ACCESS_OPERATION_IDEMPOTENT_WRITE\x10\v\x12#\n" +
+	"\x1fACCESS_OPERATION_CLUSTER_ACTION\x10\f*\x9e\x01\n" +
 	"\fResourceType\x12\x1d\n" +
 	"\x19RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13RESOURCE_TYPE_TOPIC\x10\x01\x12\x17\n" +
@@ -2380,7 +2482,7 @@ func file_thalweg_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_thalweg_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_thalweg_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_thalweg_v1_access_proto_goTypes = []any{
 	(AccessOperation)(0),              // 0: thalweg.v1.AccessOperation
 	(ResourceType)(0),                 // 1: thalweg.v1.ResourceType
@@ -2398,32 +2500,33 @@ var file_thalweg_v1_access_proto_goTypes = []any{
 	(*ListUsersRequest)(nil),          // 13: thalweg.v1.ListUsersRequest
 	(*ListUsersResponse)(nil),         // 14: thalweg.v1.ListUsersResponse
 	(*UserDescription)(nil),           // 15: thalweg.v1.UserDescription
-	(*SetPasswordRequest)(nil),        // 16: thalweg.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),       // 17: thalweg.v1.SetPasswordResponse
-	(*DeleteUserRequest)(nil),         // 18: thalweg.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),        // 19: thalweg.v1.DeleteUserResponse
-	(*AddAccessRulesRequest)(nil),     // 20: thalweg.v1.AddAccessRulesRequest
-	(*AddAccessRulesResponse)(nil),    // 21: thalweg.v1.AddAccessRulesResponse
-	(*RemoveAccessRulesRequest)(nil),  // 22: thalweg.v1.RemoveAccessRulesRequest
-	(*RemoveAccessRulesResponse)(nil), // 23: thalweg.v1.RemoveAccessRulesResponse
-	(*ListAccessRulesRequest)(nil),    // 24: thalweg.v1.ListAccessRulesRequest
-	(*ListAccessRulesResponse)(nil),   // 25: thalweg.v1.ListAccessRulesResponse
-	(*RoleMember)(nil),                // 26: thalweg.v1.RoleMember
-	(*AlterRolesRequest)(nil),         // 27: thalweg.v1.AlterRolesRequest
-	(*AlterRolesResponse)(nil),        // 28: thalweg.v1.AlterRolesResponse
-	(*ListRolesRequest)(nil),          // 29: thalweg.v1.ListRolesRequest
-	(*ListRolesResponse)(nil),         // 30: thalweg.v1.ListRolesResponse
-	(*Quota)(nil),                     // 31: thalweg.v1.Quota
-	(*LogoutRequest)(nil),             // 32: thalweg.v1.LogoutRequest
-	(*LogoutResponse)(nil),            // 33: thalweg.v1.LogoutResponse
-	(*SetQuotaRequest)(nil),           // 34: thalweg.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),          // 35: thalweg.v1.SetQuotaResponse
-	(*ListQuotasRequest)(nil),         // 36: thalweg.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),        // 37: thalweg.v1.ListQuotasResponse
-	(*CheckAccessRequest)(nil),        // 38: thalweg.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil),       // 39: thalweg.v1.CheckAccessResponse
-	(*DescribeCallerRequest)(nil),     // 40: thalweg.v1.DescribeCallerRequest
-	(*DescribeCallerResponse)(nil),    // 41: thalweg.v1.DescribeCallerResponse
+	(*ScramDescription)(nil),          // 16: thalweg.v1.ScramDescription
+	(*SetPasswordRequest)(nil),        // 17: thalweg.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),       // 18: thalweg.v1.SetPasswordResponse
+	(*DeleteUserRequest)(nil),         // 19: thalweg.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),        // 20: thalweg.v1.DeleteUserResponse
+	(*AddAccessRulesRequest)(nil),     // 21: thalweg.v1.AddAccessRulesRequest
+	(*AddAccessRulesResponse)(nil),    // 22: thalweg.v1.AddAccessRulesResponse
+	(*RemoveAccessRulesRequest)(nil),  // 23: thalweg.v1.RemoveAccessRulesRequest
+	(*RemoveAccessRulesResponse)(nil), // 24: thalweg.v1.RemoveAccessRulesResponse
+	(*ListAccessRulesRequest)(nil),    // 25: thalweg.v1.ListAccessRulesRequest
+	(*ListAccessRulesResponse)(nil),   // 26: thalweg.v1.ListAccessRulesResponse
+	(*RoleMember)(nil),                // 27: thalweg.v1.RoleMember
+	(*AlterRolesRequest)(nil),         // 28: thalweg.v1.AlterRolesRequest
+	(*AlterRolesResponse)(nil),        // 29: thalweg.v1.AlterRolesResponse
+	(*ListRolesRequest)(nil),          // 30: thalweg.v1.ListRolesRequest
+	(*ListRolesResponse)(nil),         // 31: thalweg.v1.ListRolesResponse
+	(*Quota)(nil),                     // 32: thalweg.v1.Quota
+	(*LogoutRequest)(nil),             // 33: thalweg.v1.LogoutRequest
+	(*LogoutResponse)(nil),            // 34: thalweg.v1.LogoutResponse
+	(*SetQuotaRequest)(nil),           // 35: thalweg.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),          // 36: thalweg.v1.SetQuotaResponse
+	(*ListQuotasRequest)(nil),         // 37: thalweg.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),        // 38: thalweg.v1.ListQuotasResponse
+	(*CheckAccessRequest)(nil),        // 39: thalweg.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),       // 40: thalweg.v1.CheckAccessResponse
+	(*DescribeCallerRequest)(nil),     // 41: thalweg.v1.DescribeCallerRequest
+	(*DescribeCallerResponse)(nil),    // 42: thalweg.v1.DescribeCallerResponse
 }
 var file_thalweg_v1_access_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.AccessRule.operation:type_name -> thalweg.v1.AccessOperation
@@ -2432,58 +2535,59 @@ var file_thalweg_v1_access_proto_depIdxs = []int32{
 	6,  // 3: thalweg.v1.CreateTokenResponse.description:type_name -> thalweg.v1.TokenDescription
 	6,  // 4: thalweg.v1.ListTokensResponse.tokens:type_name -> thalweg.v1.TokenDescription
 	15, // 5: thalweg.v1.ListUsersResponse.users:type_name -> thalweg.v1.UserDescription
-	3,  // 6: thalweg.v1.AddAccessRulesRequest.rules:type_name -> thalweg.v1.AccessRule
-	3,  // 7: thalweg.v1.RemoveAccessRulesRequest.rules:type_name -> thalweg.v1.AccessRule
-	3,  // 8: thalweg.v1.RemoveAccessRulesResponse.removed:type_name -> thalweg.v1.AccessRule
-	1,  // 9: thalweg.v1.ListAccessRulesRequest.resource_type:type_name -> thalweg.v1.ResourceType
-	3,  // 10: thalweg.v1.ListAccessRulesResponse.rules:type_name -> thalweg.v1.AccessRule
-	26, // 11: thalweg.v1.AlterRolesRequest.add:type_name -> thalweg.v1.RoleMember
-	26, // 12: thalweg.v1.AlterRolesRequest.remove:type_name -> thalweg.v1.RoleMember
-	26, // 13: thalweg.v1.ListRolesResponse.members:type_name -> thalweg.v1.RoleMember
-	31, // 14: thalweg.v1.SetQuotaRequest.quota:type_name -> thalweg.v1.Quota
-	31, // 15: thalweg.v1.ListQuotasResponse.quotas:type_name -> thalweg.v1.Quota
-	0,  // 16: thalweg.v1.CheckAccessRequest.operation:type_name -> thalweg.v1.AccessOperation
-	1,  // 17: thalweg.v1.CheckAccessRequest.resource_type:type_name -> thalweg.v1.ResourceType
-	3,  // 18: thalweg.v1.CheckAccessResponse.rule:type_name -> thalweg.v1.AccessRule
-	4,  // 19: thalweg.v1.AccessService.CreateToken:input_type -> thalweg.v1.CreateTokenRequest
-	7,  // 20: thalweg.v1.AccessService.ListTokens:input_type -> thalweg.v1.ListTokensRequest
-	9,  // 21: thalweg.v1.AccessService.DeleteToken:input_type -> thalweg.v1.DeleteTokenRequest
-	11, // 22: thalweg.v1.AccessService.CreateUser:input_type -> thalweg.v1.CreateUserRequest
-	13, // 23: thalweg.v1.AccessService.ListUsers:input_type -> thalweg.v1.ListUsersRequest
-	16, // 24: thalweg.v1.AccessService.SetPassword:input_type -> thalweg.v1.SetPasswordRequest
-	18, // 25: thalweg.v1.AccessService.DeleteUser:input_type -> thalweg.v1.DeleteUserRequest
-	20, // 26: thalweg.v1.AccessService.AddAccessRules:input_type -> thalweg.v1.AddAccessRulesRequest
-	22, // 27: thalweg.v1.AccessService.RemoveAccessRules:input_type -> thalweg.v1.RemoveAccessRulesRequest
-	24, // 28: thalweg.v1.AccessService.ListAccessRules:input_type -> thalweg.v1.ListAccessRulesRequest
-	27, // 29: thalweg.v1.AccessService.AlterRoles:input_type -> thalweg.v1.AlterRolesRequest
-	29, // 30: thalweg.v1.AccessService.ListRoles:input_type -> thalweg.v1.ListRolesRequest
-	34, // 31: thalweg.v1.AccessService.SetQuota:input_type -> thalweg.v1.SetQuotaRequest
-	36, // 32: thalweg.v1.AccessService.ListQuotas:input_type -> thalweg.v1.ListQuotasRequest
-	38, // 33: thalweg.v1.AccessService.CheckAccess:input_type -> thalweg.v1.CheckAccessRequest
-	40, // 34: thalweg.v1.AccessService.DescribeCaller:input_type -> thalweg.v1.DescribeCallerRequest
-	32, // 35: thalweg.v1.AccessService.Logout:input_type -> thalweg.v1.LogoutRequest
-	5,  // 36: thalweg.v1.AccessService.CreateToken:output_type -> thalweg.v1.CreateTokenResponse
-	8,  // 37: thalweg.v1.AccessService.ListTokens:output_type -> thalweg.v1.ListTokensResponse
-	10, // 38: thalweg.v1.AccessService.DeleteToken:output_type -> thalweg.v1.DeleteTokenResponse
-	12, // 39: thalweg.v1.AccessService.CreateUser:output_type -> thalweg.v1.CreateUserResponse
-	14, // 40: thalweg.v1.AccessService.ListUsers:output_type -> thalweg.v1.ListUsersResponse
-	17, // 41: thalweg.v1.AccessService.SetPassword:output_type -> thalweg.v1.SetPasswordResponse
-	19, // 42: thalweg.v1.AccessService.DeleteUser:output_type -> thalweg.v1.DeleteUserResponse
-	21, // 43: thalweg.v1.AccessService.AddAccessRules:output_type -> thalweg.v1.AddAccessRulesResponse
-	23, // 44: thalweg.v1.AccessService.RemoveAccessRules:output_type -> thalweg.v1.RemoveAccessRulesResponse
-	25, // 45: thalweg.v1.AccessService.ListAccessRules:output_type -> thalweg.v1.ListAccessRulesResponse
-	28, // 46: thalweg.v1.AccessService.AlterRoles:output_type -> thalweg.v1.AlterRolesResponse
-	30, // 47: thalweg.v1.AccessService.ListRoles:output_type -> thalweg.v1.ListRolesResponse
-	35, // 48: thalweg.v1.AccessService.SetQuota:output_type -> thalweg.v1.SetQuotaResponse
-	37, // 49: thalweg.v1.AccessService.ListQuotas:output_type -> thalweg.v1.ListQuotasResponse
-	39, // 50: thalweg.v1.AccessService.CheckAccess:output_type -> thalweg.v1.CheckAccessResponse
-	41, // 51: thalweg.v1.AccessService.DescribeCaller:output_type -> thalweg.v1.DescribeCallerResponse
-	33, // 52: thalweg.v1.AccessService.Logout:output_type -> thalweg.v1.LogoutResponse
-	36, // [36:53] is the sub-list for method output_type
-	19, // [19:36] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 6: thalweg.v1.UserDescription.scram:type_name -> thalweg.v1.ScramDescription
+	3,  // 7: thalweg.v1.AddAccessRulesRequest.rules:type_name -> thalweg.v1.AccessRule
+	3,  // 8: thalweg.v1.RemoveAccessRulesRequest.rules:type_name -> thalweg.v1.AccessRule
+	3,  // 9: thalweg.v1.RemoveAccessRulesResponse.removed:type_name -> thalweg.v1.AccessRule
+	1,  // 10: thalweg.v1.ListAccessRulesRequest.resource_type:type_name -> thalweg.v1.ResourceType
+	3,  // 11: thalweg.v1.ListAccessRulesResponse.rules:type_name -> thalweg.v1.AccessRule
+	27, // 12: thalweg.v1.AlterRolesRequest.add:type_name -> thalweg.v1.RoleMember
+	27, // 13: thalweg.v1.AlterRolesRequest.remove:type_name -> thalweg.v1.RoleMember
+	27, // 14: thalweg.v1.ListRolesResponse.members:type_name -> thalweg.v1.RoleMember
+	32, // 15: thalweg.v1.SetQuotaRequest.quota:type_name -> thalweg.v1.Quota
+	32, // 16: thalweg.v1.ListQuotasResponse.quotas:type_name -> thalweg.v1.Quota
+	0,  // 17: thalweg.v1.CheckAccessRequest.operation:type_name -> thalweg.v1.AccessOperation
+	1,  // 18: thalweg.v1.CheckAccessRequest.resource_type:type_name -> thalweg.v1.ResourceType
+	3,  // 19: thalweg.v1.CheckAccessResponse.rule:type_name -> thalweg.v1.AccessRule
+	4,  // 20: thalweg.v1.AccessService.CreateToken:input_type -> thalweg.v1.CreateTokenRequest
+	7,  // 21: thalweg.v1.AccessService.ListTokens:input_type -> thalweg.v1.ListTokensRequest
+	9,  // 22: thalweg.v1.AccessService.DeleteToken:input_type -> thalweg.v1.DeleteTokenRequest
+	11, // 23: thalweg.v1.AccessService.CreateUser:input_type -> thalweg.v1.CreateUserRequest
+	13, // 24: thalweg.v1.AccessService.ListUsers:input_type -> thalweg.v1.ListUsersRequest
+	17, // 25: thalweg.v1.AccessService.SetPassword:input_type -> thalweg.v1.SetPasswordRequest
+	19, // 26: thalweg.v1.AccessService.DeleteUser:input_type -> thalweg.v1.DeleteUserRequest
+	21, // 27: thalweg.v1.AccessService.AddAccessRules:input_type -> thalweg.v1.AddAccessRulesRequest
+	23, // 28: thalweg.v1.AccessService.RemoveAccessRules:input_type -> thalweg.v1.RemoveAccessRulesRequest
+	25, // 29: thalweg.v1.AccessService.ListAccessRules:input_type -> thalweg.v1.ListAccessRulesRequest
+	28, // 30: thalweg.v1.AccessService.AlterRoles:input_type -> thalweg.v1.AlterRolesRequest
+	30, // 31: thalweg.v1.AccessService.ListRoles:input_type -> thalweg.v1.ListRolesRequest
+	35, // 32: thalweg.v1.AccessService.SetQuota:input_type -> thalweg.v1.SetQuotaRequest
+	37, // 33: thalweg.v1.AccessService.ListQuotas:input_type -> thalweg.v1.ListQuotasRequest
+	39, // 34: thalweg.v1.AccessService.CheckAccess:input_type -> thalweg.v1.CheckAccessRequest
+	41, // 35: thalweg.v1.AccessService.DescribeCaller:input_type -> thalweg.v1.DescribeCallerRequest
+	33, // 36: thalweg.v1.AccessService.Logout:input_type -> thalweg.v1.LogoutRequest
+	5,  // 37: thalweg.v1.AccessService.CreateToken:output_type -> thalweg.v1.CreateTokenResponse
+	8,  // 38: thalweg.v1.AccessService.ListTokens:output_type -> thalweg.v1.ListTokensResponse
+	10, // 39: thalweg.v1.AccessService.DeleteToken:output_type -> thalweg.v1.DeleteTokenResponse
+	12, // 40: thalweg.v1.AccessService.CreateUser:output_type -> thalweg.v1.CreateUserResponse
+	14, // 41: thalweg.v1.AccessService.ListUsers:output_type -> thalweg.v1.ListUsersResponse
+	18, // 42: thalweg.v1.AccessService.SetPassword:output_type -> thalweg.v1.SetPasswordResponse
+	20, // 43: thalweg.v1.AccessService.DeleteUser:output_type -> thalweg.v1.DeleteUserResponse
+	22, // 44: thalweg.v1.AccessService.AddAccessRules:output_type -> thalweg.v1.AddAccessRulesResponse
+	24, // 45: thalweg.v1.AccessService.RemoveAccessRules:output_type -> thalweg.v1.RemoveAccessRulesResponse
+	26, // 46: thalweg.v1.AccessService.ListAccessRules:output_type -> thalweg.v1.ListAccessRulesResponse
+	29, // 47: thalweg.v1.AccessService.AlterRoles:output_type -> thalweg.v1.AlterRolesResponse
+	31, // 48: thalweg.v1.AccessService.ListRoles:output_type -> thalweg.v1.ListRolesResponse
+	36, // 49: thalweg.v1.AccessService.SetQuota:output_type -> thalweg.v1.SetQuotaResponse
+	38, // 50: thalweg.v1.AccessService.ListQuotas:output_type -> thalweg.v1.ListQuotasResponse
+	40, // 51: thalweg.v1.AccessService.CheckAccess:output_type -> thalweg.v1.CheckAccessResponse
+	42, // 52: thalweg.v1.AccessService.DescribeCaller:output_type -> thalweg.v1.DescribeCallerResponse
+	34, // 53: thalweg.v1.AccessService.Logout:output_type -> thalweg.v1.LogoutResponse
+	37, // [37:54] is the sub-list for method output_type
+	20, // [20:37] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_access_proto_init() }
@@ -2493,13 +2597,14 @@ func file_thalweg_v1_access_proto_init() {
 	}
 	file_thalweg_v1_access_proto_msgTypes[1].OneofWrappers = []any{}
 	file_thalweg_v1_access_proto_msgTypes[3].OneofWrappers = []any{}
+	file_thalweg_v1_access_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_access_proto_rawDesc), len(file_thalweg_v1_access_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,6 +19,8 @@ class AccessOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCESS_OPERATION_DESCRIBE_CONFIGS: _ClassVar[AccessOperation]
     ACCESS_OPERATION_ALTER_CONFIGS: _ClassVar[AccessOperation]
     ACCESS_OPERATION_OPERATE: _ClassVar[AccessOperation]
+    ACCESS_OPERATION_IDEMPOTENT_WRITE: _ClassVar[AccessOperation]
+    ACCESS_OPERATION_CLUSTER_ACTION: _ClassVar[AccessOperation]
 
 class ResourceType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -44,6 +46,8 @@ ACCESS_OPERATION_DESCRIBE: AccessOperation
 ACCESS_OPERATION_DESCRIBE_CONFIGS: AccessOperation
 ACCESS_OPERATION_ALTER_CONFIGS: AccessOperation
 ACCESS_OPERATION_OPERATE: AccessOperation
+ACCESS_OPERATION_IDEMPOTENT_WRITE: AccessOperation
+ACCESS_OPERATION_CLUSTER_ACTION: AccessOperation
 RESOURCE_TYPE_UNSPECIFIED: ResourceType
 RESOURCE_TYPE_TOPIC: ResourceType
 RESOURCE_TYPE_GROUP: ResourceType
@@ -126,12 +130,14 @@ class DeleteTokenResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CreateUserRequest(_message.Message):
-    __slots__ = ("principal", "password")
+    __slots__ = ("principal", "password", "scram")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    SCRAM_FIELD_NUMBER: _ClassVar[int]
     principal: str
     password: str
-    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+    scram: bool
+    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: bool = ...) -> None: ...
 
 class CreateUserResponse(_message.Message):
     __slots__ = ()
@@ -148,22 +154,34 @@ class ListUsersResponse(_message.Message):
     def __init__(self, users: _Optional[_Iterable[_Union[UserDescription, _Mapping]]] = ...) -> None: ...
 
 class UserDescription(_message.Message):
-    __slots__ = ("principal", "password_set_at_ms", "login_count")
+    __slots__ = ("principal", "password_set_at_ms", "login_count", "scram")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_SET_AT_MS_FIELD_NUMBER: _ClassVar[int]
     LOGIN_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SCRAM_FIELD_NUMBER: _ClassVar[int]
     principal: str
     password_set_at_ms: int
     login_count: int
-    def __init__(self, principal: _Optional[str] = ..., password_set_at_ms: _Optional[int] = ..., login_count: _Optional[int] = ...) -> None: ...
+    scram: _containers.RepeatedCompositeFieldContainer[ScramDescription]
+    def __init__(self, principal: _Optional[str] = ..., password_set_at_ms: _Optional[int] = ..., login_count: _Optional[int] = ..., scram: _Optional[_Iterable[_Union[ScramDescription, _Mapping]]] = ...) -> None: ...
+
+class ScramDescription(_message.Message):
+    __slots__ = ("mechanism", "iterations")
+    MECHANISM_FIELD_NUMBER: _ClassVar[int]
+    ITERATIONS_FIELD_NUMBER: _ClassVar[int]
+    mechanism: str
+    iterations: int
+    def __init__(self, mechanism: _Optional[str] = ..., iterations: _Optional[int] = ...) -> None: ...
 
 class SetPasswordRequest(_message.Message):
-    __slots__ = ("principal", "password")
+    __slots__ = ("principal", "password", "scram")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    SCRAM_FIELD_NUMBER: _ClassVar[int]
     principal: str
     password: str
-    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+    scram: bool
+    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: bool = ...) -> None: ...
 
 class SetPasswordResponse(_message.Message):
     __slots__ = ()

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/access.proto.
  */
 export const file_thalweg_v1_access: GenFile = /*@__PURE__*/
-  fileDesc("Chd0aGFsd2VnL3YxL2FjY2Vzcy5wcm90bxIKdGhhbHdlZy52MSLUAQoKQWNjZXNzUnVsZRIRCglwcmluY2lwYWwYASABKAkSDAoEZGVueRgCIAEoCBIuCglvcGVyYXRpb24YAyABKA4yGy50aGFsd2VnLnYxLkFjY2Vzc09wZXJhdGlvbhIvCg1yZXNvdXJjZV90eXBlGAQgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSLQoMcGF0dGVybl90eXBlGAUgASgOMhcudGhhbHdlZy52MS5QYXR0ZXJuVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAYgASgJImAKEkNyZWF0ZVRva2VuUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSDQoFbGFiZWwYAiABKAkSGAoLbGlmZXRpbWVfbXMYAyABKARIAIgBAUIOCgxfbGlmZXRpbWVfbXMiVwoTQ3JlYXRlVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIxCgtkZXNjcmlwdGlvbhgCIAEoCzIcLnRoYWx3ZWcudjEuVG9rZW5EZXNjcmlwdGlvbiKXAQoQVG9rZW5EZXNjcmlwdGlvbhIKCgJpZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSDQoFbGFiZWwYAyABKAkSFQoNY3JlYXRlZF9hdF9tcxgEIAEoAxIaCg1leHBpcmVzX2F0X21zGAUgASgDSACIAQESEAoIaXNfbG9naW4YBiABKAhCEAoOX2V4cGlyZXNfYXRfbXMiJgoRTGlzdFRva2Vuc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJIkIKEkxpc3RUb2tlbnNSZXNwb25zZRIsCgZ0b2tlbnMYASADKAsyHC50aGFsd2VnLnYxLlRva2VuRGVzY3JpcHRpb24iIAoSRGVsZXRlVG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIhUKE0RlbGV0ZVRva2VuUmVzcG9uc2UiOAoRQ3JlYXRlVXNlclJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEhAKCHBhc3N3b3JkGAIgASgJIhQKEkNyZWF0ZVVzZXJSZXNwb25zZSISChBMaXN0VXNlcnNSZXF1ZXN0Ij8KEUxpc3RVc2Vyc1Jlc3BvbnNlEioKBXVzZXJzGAEgAygLMhsudGhhbHdlZy52MS5Vc2VyRGVzY3JpcHRpb24iVQoPVXNlckRlc2NyaXB0aW9uEhEKCXByaW5jaXBhbBgBIAEoCRIaChJwYXNzd29yZF9zZXRfYXRfbXMYAiABKAMSEwoLbG9naW5fY291bnQYAyABKA0iOQoSU2V0UGFzc3dvcmRSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIQCghwYXNzd29yZBgCIAEoCSIVChNTZXRQYXNzd29yZFJlc3BvbnNlIiYKEURlbGV0ZVVzZXJSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCSIUChJEZWxldGVVc2VyUmVzcG9uc2UiPgoVQWRkQWNjZXNzUnVsZXNSZXF1ZXN0EiUKBXJ1bGVzGAEgAygLMhYudGhhbHdlZy52MS5BY2Nlc3NSdWxlIhgKFkFkZEFjY2Vzc1J1bGVzUmVzcG9uc2UiQQoYUmVtb3ZlQWNjZXNzUnVsZXNSZXF1ZXN0EiUKBXJ1bGVzGAEgAygLMhYudGhhbHdlZy52MS5BY2Nlc3NSdWxlIkQKGVJlbW92ZUFjY2Vzc1J1bGVzUmVzcG9uc2USJwoHcmVtb3ZlZBgBIAMoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZSJzChZMaXN0QWNjZXNzUnVsZXNSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIvCg1yZXNvdXJjZV90eXBlGAIgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSFQoNcmVzb3VyY2VfbmFtZRgDIAEoCSJAChdMaXN0QWNjZXNzUnVsZXNSZXNwb25zZRIlCgVydWxlcxgBIAMoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZSItCgpSb2xlTWVtYmVyEgwKBHJvbGUYASABKAkSEQoJcHJpbmNpcGFsGAIgASgJImAKEUFsdGVyUm9sZXNSZXF1ZXN0EiMKA2FkZBgBIAMoCzIWLnRoYWx3ZWcudjEuUm9sZU1lbWJlchImCgZyZW1vdmUYAiADKAsyFi50aGFsd2VnLnYxLlJvbGVNZW1iZXIiFAoSQWx0ZXJSb2xlc1Jlc3BvbnNlIjMKEExpc3RSb2xlc1JlcXVlc3QSDAoEcm9sZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkiPAoRTGlzdFJvbGVzUmVzcG9uc2USJwoHbWVtYmVycxgBIAMoCzIWLnRoYWx3ZWcudjEuUm9sZU1lbWJlciKEAQoFUXVvdGESEQoJcHJpbmNpcGFsGAEgASgJEhsKE2J5dGVzX2luX3Blcl9zZWNvbmQYAiABKAQSHAoUYnl0ZXNfb3V0X3Blcl9zZWNvbmQYAyABKAQSGAoQY2FsbHNfcGVyX3NlY29uZBgEIAEoBBITCgtjb25uZWN0aW9ucxgFIAEoBCIPCg1Mb2dvdXRSZXF1ZXN0IhAKDkxvZ291dFJlc3BvbnNlIjMKD1NldFF1b3RhUmVxdWVzdBIgCgVxdW90YRgBIAEoCzIRLnRoYWx3ZWcudjEuUXVvdGEiEgoQU2V0UXVvdGFSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI3ChJMaXN0UXVvdGFzUmVzcG9uc2USIQoGcXVvdGFzGAEgAygLMhEudGhhbHdlZy52MS5RdW90YSKfAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIuCglvcGVyYXRpb24YAiABKA4yGy50aGFsd2VnLnYxLkFjY2Vzc09wZXJhdGlvbhIvCg1yZXNvdXJjZV90eXBlGAMgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSFQoNcmVzb3VyY2VfbmFtZRgEIAEoCSJjChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSJAoEcnVsZRgCIAEoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZRIVCg1pc19zdXBlcl91c2VyGAMgASgIIhcKFURlc2NyaWJlQ2FsbGVyUmVxdWVzdCJRChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1pc19zdXBlcl91c2VyGAMgASgIKuICCg9BY2Nlc3NPcGVyYXRpb24SIAocQUNDRVNTX09QRVJBVElPTl9VTlNQRUNJRklFRBAAEhgKFEFDQ0VTU19PUEVSQVRJT05fQUxMEAESGQoVQUNDRVNTX09QRVJBVElPTl9SRUFEEAISGgoWQUNDRVNTX09QRVJBVElPTl9XUklURRADEhsKF0FDQ0VTU19PUEVSQVRJT05fQ1JFQVRFEAQSGwoXQUNDRVNTX09QRVJBVElPTl9ERUxFVEUQBRIaChZBQ0NFU1NfT1BFUkFUSU9OX0FMVEVSEAYSHQoZQUNDRVNTX09QRVJBVElPTl9ERVNDUklCRRAHEiUKIUFDQ0VTU19PUEVSQVRJT05fREVTQ1JJQkVfQ09ORklHUxAIEiIKHkFDQ0VTU19PUEVSQVRJT05fQUxURVJfQ09ORklHUxAJEhwKGEFDQ0VTU19PUEVSQVRJT05fT1BFUkFURRAKKp4BCgxSZXNvdXJjZVR5cGUSHQoZUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhcKE1JFU09VUkNFX1RZUEVfVE9QSUMQARIXChNSRVNPVVJDRV9UWVBFX0dST1VQEAISIgoeUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAMSGQoVUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAQqYAoLUGF0dGVyblR5cGUSHAoYUEFUVEVSTl9UWVBFX1VOU1BFQ0lGSUVEEAASGAoUUEFUVEVSTl9UWVBFX0xJVEVSQUwQARIZChVQQVRURVJOX1RZUEVfUFJFRklYRUQQAjLcCgoNQWNjZXNzU2VydmljZRJOCgtDcmVhdGVUb2tlbhIeLnRoYWx3ZWcudjEuQ3JlYXRlVG9rZW5SZXF1ZXN0Gh8udGhhbHdlZy52MS5DcmVhdGVUb2tlblJlc3BvbnNlEksKCkxpc3RUb2tlbnMSHS50aGFsd2VnLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh4udGhhbHdlZy52MS5MaXN0VG9rZW5zUmVzcG9uc2USTgoLRGVsZXRlVG9rZW4SHi50aGFsd2VnLnYxLkRlbGV0ZVRva2VuUmVxdWVzdBofLnRoYWx3ZWcudjEuRGVsZXRlVG9rZW5SZXNwb25zZRJLCgpDcmVhdGVVc2VyEh0udGhhbHdlZy52MS5DcmVhdGVVc2VyUmVxdWVzdBoeLnRoYWx3ZWcudjEuQ3JlYXRlVXNlclJlc3BvbnNlEkgKCUxpc3RVc2VycxIcLnRoYWx3ZWcudjEuTGlzdFVzZXJzUmVxdWVzdBodLnRoYWx3ZWcudjEuTGlzdFVzZXJzUmVzcG9uc2USTgoLU2V0UGFzc3dvcmQSHi50aGFsd2VnLnYxLlNldFBhc3N3b3JkUmVxdWVzdBofLnRoYWx3ZWcudjEuU2V0UGFzc3dvcmRSZXNwb25zZRJLCgpEZWxldGVVc2VyEh0udGhhbHdlZy52MS5EZWxldGVVc2VyUmVxdWVzdBoeLnRoYWx3ZWcudjEuRGVsZXRlVXNlclJlc3BvbnNlElcKDkFkZEFjY2Vzc1J1bGVzEiEudGhhbHdlZy52MS5BZGRBY2Nlc3NSdWxlc1JlcXVlc3QaIi50aGFsd2VnLnYxLkFkZEFjY2Vzc1J1bGVzUmVzcG9uc2USYAoRUmVtb3ZlQWNjZXNzUnVsZXMSJC50aGFsd2VnLnYxLlJlbW92ZUFjY2Vzc1J1bGVzUmVxdWVzdBolLnRoYWx3ZWcudjEuUmVtb3ZlQWNjZXNzUnVsZXNSZXNwb25zZRJaCg9MaXN0QWNjZXNzUnVsZXMSIi50aGFsd2VnLnYxLkxpc3RBY2Nlc3NSdWxlc1JlcXVlc3QaIy50aGFsd2VnLnYxLkxpc3RBY2Nlc3NSdWxlc1Jlc3BvbnNlEksKCkFsdGVyUm9sZXMSHS50aGFsd2VnLnYxLkFsdGVyUm9sZXNSZXF1ZXN0Gh4udGhhbHdlZy52MS5BbHRlclJvbGVzUmVzcG9uc2USSAoJTGlzdFJvbGVzEhwudGhhbHdlZy52MS5MaXN0Um9sZXNSZXF1ZXN0Gh0udGhhbHdlZy52MS5MaXN0Um9sZXNSZXNwb25zZRJFCghTZXRRdW90YRIbLnRoYWx3ZWcudjEuU2V0UXVvdGFSZXF1ZXN0GhwudGhhbHdlZy52MS5TZXRRdW90YVJlc3BvbnNlEksKCkxpc3RRdW90YXMSHS50aGFsd2VnLnYxLkxpc3RRdW90YXNSZXF1ZXN0Gh4udGhhbHdlZy52MS5MaXN0UXVvdGFzUmVzcG9uc2USTgoLQ2hlY2tBY2Nlc3MSHi50aGFsd2VnLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBofLnRoYWx3ZWcudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJXCg5EZXNjcmliZUNhbGxlchIhLnRoYWx3ZWcudjEuRGVzY3JpYmVDYWxsZXJSZXF1ZXN0GiIudGhhbHdlZy52MS5EZXNjcmliZUNhbGxlclJlc3BvbnNlEj8KBkxvZ291dBIZLnRoYWx3ZWcudjEuTG9nb3V0UmVxdWVzdBoaLnRoYWx3ZWcudjEuTG9nb3V0UmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z");
+  fileDesc("Chd0aGFsd2VnL3YxL2FjY2Vzcy5wcm90bxIKdGhhbHdlZy52MSLUAQoKQWNjZXNzUnVsZRIRCglwcmluY2lwYWwYASABKAkSDAoEZGVueRgCIAEoCBIuCglvcGVyYXRpb24YAyABKA4yGy50aGFsd2VnLnYxLkFjY2Vzc09wZXJhdGlvbhIvCg1yZXNvdXJjZV90eXBlGAQgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSLQoMcGF0dGVybl90eXBlGAUgASgOMhcudGhhbHdlZy52MS5QYXR0ZXJuVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAYgASgJImAKEkNyZWF0ZVRva2VuUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSDQoFbGFiZWwYAiABKAkSGAoLbGlmZXRpbWVfbXMYAyABKARIAIgBAUIOCgxfbGlmZXRpbWVfbXMiVwoTQ3JlYXRlVG9rZW5SZXNwb25zZRINCgV0b2tlbhgBIAEoCRIxCgtkZXNjcmlwdGlvbhgCIAEoCzIcLnRoYWx3ZWcudjEuVG9rZW5EZXNjcmlwdGlvbiKXAQoQVG9rZW5EZXNjcmlwdGlvbhIKCgJpZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSDQoFbGFiZWwYAyABKAkSFQoNY3JlYXRlZF9hdF9tcxgEIAEoAxIaCg1leHBpcmVzX2F0X21zGAUgASgDSACIAQESEAoIaXNfbG9naW4YBiABKAhCEAoOX2V4cGlyZXNfYXRfbXMiJgoRTGlzdFRva2Vuc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJIkIKEkxpc3RUb2tlbnNSZXNwb25zZRIsCgZ0b2tlbnMYASADKAsyHC50aGFsd2VnLnYxLlRva2VuRGVzY3JpcHRpb24iIAoSRGVsZXRlVG9rZW5SZXF1ZXN0EgoKAmlkGAEgASgJIhUKE0RlbGV0ZVRva2VuUmVzcG9uc2UiRwoRQ3JlYXRlVXNlclJlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEhAKCHBhc3N3b3JkGAIgASgJEg0KBXNjcmFtGAMgASgIIhQKEkNyZWF0ZVVzZXJSZXNwb25zZSISChBMaXN0VXNlcnNSZXF1ZXN0Ij8KEUxpc3RVc2Vyc1Jlc3BvbnNlEioKBXVzZXJzGAEgAygLMhsudGhhbHdlZy52MS5Vc2VyRGVzY3JpcHRpb24iggEKD1VzZXJEZXNjcmlwdGlvbhIRCglwcmluY2lwYWwYASABKAkSGgoScGFzc3dvcmRfc2V0X2F0X21zGAIgASgDEhMKC2xvZ2luX2NvdW50GAMgASgNEisKBXNjcmFtGAQgAygLMhwudGhhbHdlZy52MS5TY3JhbURlc2NyaXB0aW9uIjkKEFNjcmFtRGVzY3JpcHRpb24SEQoJbWVjaGFuaXNtGAEgASgJEhIKCml0ZXJhdGlvbnMYAiABKA0iVwoSU2V0UGFzc3dvcmRSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIQCghwYXNzd29yZBgCIAEoCRISCgVzY3JhbRgDIAEoCEgAiAEBQggKBl9zY3JhbSIVChNTZXRQYXNzd29yZFJlc3BvbnNlIiYKEURlbGV0ZVVzZXJSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCSIUChJEZWxldGVVc2VyUmVzcG9uc2UiPgoVQWRkQWNjZXNzUnVsZXNSZXF1ZXN0EiUKBXJ1bGVzGAEgAygLMhYudGhhbHdlZy52MS5BY2Nlc3NSdWxlIhgKFkFkZEFjY2Vzc1J1bGVzUmVzcG9uc2UiQQoYUmVtb3ZlQWNjZXNzUnVsZXNSZXF1ZXN0EiUKBXJ1bGVzGAEgAygLMhYudGhhbHdlZy52MS5BY2Nlc3NSdWxlIkQKGVJlbW92ZUFjY2Vzc1J1bGVzUmVzcG9uc2USJwoHcmVtb3ZlZBgBIAMoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZSJzChZMaXN0QWNjZXNzUnVsZXNSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIvCg1yZXNvdXJjZV90eXBlGAIgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSFQoNcmVzb3VyY2VfbmFtZRgDIAEoCSJAChdMaXN0QWNjZXNzUnVsZXNSZXNwb25zZRIlCgVydWxlcxgBIAMoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZSItCgpSb2xlTWVtYmVyEgwKBHJvbGUYASABKAkSEQoJcHJpbmNpcGFsGAIgASgJImAKEUFsdGVyUm9sZXNSZXF1ZXN0EiMKA2FkZBgBIAMoCzIWLnRoYWx3ZWcudjEuUm9sZU1lbWJlchImCgZyZW1vdmUYAiADKAsyFi50aGFsd2VnLnYxLlJvbGVNZW1iZXIiFAoSQWx0ZXJSb2xlc1Jlc3BvbnNlIjMKEExpc3RSb2xlc1JlcXVlc3QSDAoEcm9sZRgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkiPAoRTGlzdFJvbGVzUmVzcG9uc2USJwoHbWVtYmVycxgBIAMoCzIWLnRoYWx3ZWcudjEuUm9sZU1lbWJlciKEAQoFUXVvdGESEQoJcHJpbmNpcGFsGAEgASgJEhsKE2J5dGVzX2luX3Blcl9zZWNvbmQYAiABKAQSHAoUYnl0ZXNfb3V0X3Blcl9zZWNvbmQYAyABKAQSGAoQY2FsbHNfcGVyX3NlY29uZBgEIAEoBBITCgtjb25uZWN0aW9ucxgFIAEoBCIPCg1Mb2dvdXRSZXF1ZXN0IhAKDkxvZ291dFJlc3BvbnNlIjMKD1NldFF1b3RhUmVxdWVzdBIgCgVxdW90YRgBIAEoCzIRLnRoYWx3ZWcudjEuUXVvdGEiEgoQU2V0UXVvdGFSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI3ChJMaXN0UXVvdGFzUmVzcG9uc2USIQoGcXVvdGFzGAEgAygLMhEudGhhbHdlZy52MS5RdW90YSKfAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIuCglvcGVyYXRpb24YAiABKA4yGy50aGFsd2VnLnYxLkFjY2Vzc09wZXJhdGlvbhIvCg1yZXNvdXJjZV90eXBlGAMgASgOMhgudGhhbHdlZy52MS5SZXNvdXJjZVR5cGUSFQoNcmVzb3VyY2VfbmFtZRgEIAEoCSJjChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSJAoEcnVsZRgCIAEoCzIWLnRoYWx3ZWcudjEuQWNjZXNzUnVsZRIVCg1pc19zdXBlcl91c2VyGAMgASgIIhcKFURlc2NyaWJlQ2FsbGVyUmVxdWVzdCJRChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRINCgVyb2xlcxgCIAMoCRIVCg1pc19zdXBlcl91c2VyGAMgASgIKq4DCg9BY2Nlc3NPcGVyYXRpb24SIAocQUNDRVNTX09QRVJBVElPTl9VTlNQRUNJRklFRBAAEhgKFEFDQ0VTU19PUEVSQVRJT05fQUxMEAESGQoVQUNDRVNTX09QRVJBVElPTl9SRUFEEAISGgoWQUNDRVNTX09QRVJBVElPTl9XUklURRADEhsKF0FDQ0VTU19PUEVSQVRJT05fQ1JFQVRFEAQSGwoXQUNDRVNTX09QRVJBVElPTl9ERUxFVEUQBRIaChZBQ0NFU1NfT1BFUkFUSU9OX0FMVEVSEAYSHQoZQUNDRVNTX09QRVJBVElPTl9ERVNDUklCRRAHEiUKIUFDQ0VTU19PUEVSQVRJT05fREVTQ1JJQkVfQ09ORklHUxAIEiIKHkFDQ0VTU19PUEVSQVRJT05fQUxURVJfQ09ORklHUxAJEhwKGEFDQ0VTU19PUEVSQVRJT05fT1BFUkFURRAKEiUKIUFDQ0VTU19PUEVSQVRJT05fSURFTVBPVEVOVF9XUklURRALEiMKH0FDQ0VTU19PUEVSQVRJT05fQ0xVU1RFUl9BQ1RJT04QDCqeAQoMUmVzb3VyY2VUeXBlEh0KGVJFU09VUkNFX1RZUEVfVU5TUEVDSUZJRUQQABIXChNSRVNPVVJDRV9UWVBFX1RPUElDEAESFwoTUkVTT1VSQ0VfVFlQRV9HUk9VUBACEiIKHlJFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBADEhkKFVJFU09VUkNFX1RZUEVfQ0xVU1RFUhAEKmAKC1BhdHRlcm5UeXBlEhwKGFBBVFRFUk5fVFlQRV9VTlNQRUNJRklFRBAAEhgKFFBBVFRFUk5fVFlQRV9MSVRFUkFMEAESGQoVUEFUVEVSTl9UWVBFX1BSRUZJWEVEEAIy3AoKDUFjY2Vzc1NlcnZpY2USTgoLQ3JlYXRlVG9rZW4SHi50aGFsd2VnLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBofLnRoYWx3ZWcudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJLCgpMaXN0VG9rZW5zEh0udGhhbHdlZy52MS5MaXN0VG9rZW5zUmVxdWVzdBoeLnRoYWx3ZWcudjEuTGlzdFRva2Vuc1Jlc3BvbnNlEk4KC0RlbGV0ZVRva2VuEh4udGhhbHdlZy52MS5EZWxldGVUb2tlblJlcXVlc3QaHy50aGFsd2VnLnYxLkRlbGV0ZVRva2VuUmVzcG9uc2USSwoKQ3JlYXRlVXNlchIdLnRoYWx3ZWcudjEuQ3JlYXRlVXNlclJlcXVlc3QaHi50aGFsd2VnLnYxLkNyZWF0ZVVzZXJSZXNwb25zZRJICglMaXN0VXNlcnMSHC50aGFsd2VnLnYxLkxpc3RVc2Vyc1JlcXVlc3QaHS50aGFsd2VnLnYxLkxpc3RVc2Vyc1Jlc3BvbnNlEk4KC1NldFBhc3N3b3JkEh4udGhhbHdlZy52MS5TZXRQYXNzd29yZFJlcXVlc3QaHy50aGFsd2VnLnYxLlNldFBhc3N3b3JkUmVzcG9uc2USSwoKRGVsZXRlVXNlchIdLnRoYWx3ZWcudjEuRGVsZXRlVXNlclJlcXVlc3QaHi50aGFsd2VnLnYxLkRlbGV0ZVVzZXJSZXNwb25zZRJXCg5BZGRBY2Nlc3NSdWxlcxIhLnRoYWx3ZWcudjEuQWRkQWNjZXNzUnVsZXNSZXF1ZXN0GiIudGhhbHdlZy52MS5BZGRBY2Nlc3NSdWxlc1Jlc3BvbnNlEmAKEVJlbW92ZUFjY2Vzc1J1bGVzEiQudGhhbHdlZy52MS5SZW1vdmVBY2Nlc3NSdWxlc1JlcXVlc3QaJS50aGFsd2VnLnYxLlJlbW92ZUFjY2Vzc1J1bGVzUmVzcG9uc2USWgoPTGlzdEFjY2Vzc1J1bGVzEiIudGhhbHdlZy52MS5MaXN0QWNjZXNzUnVsZXNSZXF1ZXN0GiMudGhhbHdlZy52MS5MaXN0QWNjZXNzUnVsZXNSZXNwb25zZRJLCgpBbHRlclJvbGVzEh0udGhhbHdlZy52MS5BbHRlclJvbGVzUmVxdWVzdBoeLnRoYWx3ZWcudjEuQWx0ZXJSb2xlc1Jlc3BvbnNlEkgKCUxpc3RSb2xlcxIcLnRoYWx3ZWcudjEuTGlzdFJvbGVzUmVxdWVzdBodLnRoYWx3ZWcudjEuTGlzdFJvbGVzUmVzcG9uc2USRQoIU2V0UXVvdGESGy50aGFsd2VnLnYxLlNldFF1b3RhUmVxdWVzdBocLnRoYWx3ZWcudjEuU2V0UXVvdGFSZXNwb25zZRJLCgpMaXN0UXVvdGFzEh0udGhhbHdlZy52MS5MaXN0UXVvdGFzUmVxdWVzdBoeLnRoYWx3ZWcudjEuTGlzdFF1b3Rhc1Jlc3BvbnNlEk4KC0NoZWNrQWNjZXNzEh4udGhhbHdlZy52MS5DaGVja0FjY2Vzc1JlcXVlc3QaHy50aGFsd2VnLnYxLkNoZWNrQWNjZXNzUmVzcG9uc2USVwoORGVzY3JpYmVDYWxsZXISIS50aGFsd2VnLnYxLkRlc2NyaWJlQ2FsbGVyUmVxdWVzdBoiLnRoYWx3ZWcudjEuRGVzY3JpYmVDYWxsZXJSZXNwb25zZRI/CgZMb2dvdXQSGS50aGFsd2VnLnYxLkxvZ291dFJlcXVlc3QaGi50aGFsd2VnLnYxLkxvZ291dFJlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw");
 
 /**
  * Allows or denies an operation. A rule that denies wins over all rules that allow. What no rule allows is
@@ -286,6 +286,14 @@ export type CreateUserRequest = Message<"thalweg.v1.CreateUserRequest"> & {
    * @generated from field: string password = 2;
    */
   password: string;
+
+  /**
+   * Whether Kafka's clients can also log in with SCRAM. The cluster then stores keys from which a weak password is
+   * much easier to guess than from its hash.
+   *
+   * @generated from field: bool scram = 3;
+   */
+  scram: boolean;
 };
 
 /**
@@ -372,6 +380,13 @@ export type UserDescription = Message<"thalweg.v1.UserDescription"> & {
    * @generated from field: uint32 login_count = 3;
    */
   loginCount: number;
+
+  /**
+   * The mechanisms of SCRAM with which Kafka's clients can log in as the user.
+   *
+   * @generated from field: repeated thalweg.v1.ScramDescription scram = 4;
+   */
+  scram: ScramDescription[];
 };
 
 /**
@@ -380,6 +395,34 @@ export type UserDescription = Message<"thalweg.v1.UserDescription"> & {
  */
 export const UserDescriptionSchema: GenMessage<UserDescription> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_access, 12);
+
+/**
+ * A user's keys for one mechanism of SCRAM, without the keys.
+ *
+ * @generated from message thalweg.v1.ScramDescription
+ */
+export type ScramDescription = Message<"thalweg.v1.ScramDescription"> & {
+  /**
+   * `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+   *
+   * @generated from field: string mechanism = 1;
+   */
+  mechanism: string;
+
+  /**
+   * How often the password is hashed.
+   *
+   * @generated from field: uint32 iterations = 2;
+   */
+  iterations: number;
+};
+
+/**
+ * Describes the message thalweg.v1.ScramDescription.
+ * Use `create(ScramDescriptionSchema)` to create a new message.
+ */
+export const ScramDescriptionSchema: GenMessage<ScramDescription> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_access, 13);
 
 /**
  * A new password.
@@ -400,6 +443,13 @@ export type SetPasswordRequest = Message<"thalweg.v1.SetPasswordRequest"> & {
    * @generated from field: string password = 2;
    */
   password: string;
+
+  /**
+   * Whether Kafka's clients can also log in with SCRAM. Absent: as before.
+   *
+   * @generated from field: optional bool scram = 3;
+   */
+  scram?: boolean | undefined;
 };
 
 /**
@@ -407,7 +457,7 @@ export type SetPasswordRequest = Message<"thalweg.v1.SetPasswordRequest"> & {
  * Use `create(SetPasswordRequestSchema)` to create a new message.
  */
 export const SetPasswordRequestSchema: GenMessage<SetPasswordRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 13);
+  messageDesc(file_thalweg_v1_access, 14);
 
 /**
  * The password is changed.
@@ -422,7 +472,7 @@ export type SetPasswordResponse = Message<"thalweg.v1.SetPasswordResponse"> & {
  * Use `create(SetPasswordResponseSchema)` to create a new message.
  */
 export const SetPasswordResponseSchema: GenMessage<SetPasswordResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 14);
+  messageDesc(file_thalweg_v1_access, 15);
 
 /**
  * A user to delete.
@@ -443,7 +493,7 @@ export type DeleteUserRequest = Message<"thalweg.v1.DeleteUserRequest"> & {
  * Use `create(DeleteUserRequestSchema)` to create a new message.
  */
 export const DeleteUserRequestSchema: GenMessage<DeleteUserRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 15);
+  messageDesc(file_thalweg_v1_access, 16);
 
 /**
  * The user has no password any more.
@@ -458,7 +508,7 @@ export type DeleteUserResponse = Message<"thalweg.v1.DeleteUserResponse"> & {
  * Use `create(DeleteUserResponseSchema)` to create a new message.
  */
 export const DeleteUserResponseSchema: GenMessage<DeleteUserResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 16);
+  messageDesc(file_thalweg_v1_access, 17);
 
 /**
  * Access rules to add.
@@ -479,7 +529,7 @@ export type AddAccessRulesRequest = Message<"thalweg.v1.AddAccessRulesRequest"> 
  * Use `create(AddAccessRulesRequestSchema)` to create a new message.
  */
 export const AddAccessRulesRequestSchema: GenMessage<AddAccessRulesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 17);
+  messageDesc(file_thalweg_v1_access, 18);
 
 /**
  * The rules are in force on this broker, and on the others as soon as they learn of them.
@@ -494,7 +544,7 @@ export type AddAccessRulesResponse = Message<"thalweg.v1.AddAccessRulesResponse"
  * Use `create(AddAccessRulesResponseSchema)` to create a new message.
  */
 export const AddAccessRulesResponseSchema: GenMessage<AddAccessRulesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 18);
+  messageDesc(file_thalweg_v1_access, 19);
 
 /**
  * Access rules to remove.
@@ -515,7 +565,7 @@ export type RemoveAccessRulesRequest = Message<"thalweg.v1.RemoveAccessRulesRequ
  * Use `create(RemoveAccessRulesRequestSchema)` to create a new message.
  */
 export const RemoveAccessRulesRequestSchema: GenMessage<RemoveAccessRulesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 19);
+  messageDesc(file_thalweg_v1_access, 20);
 
 /**
  * The rules are removed.
@@ -536,7 +586,7 @@ export type RemoveAccessRulesResponse = Message<"thalweg.v1.RemoveAccessRulesRes
  * Use `create(RemoveAccessRulesResponseSchema)` to create a new message.
  */
 export const RemoveAccessRulesResponseSchema: GenMessage<RemoveAccessRulesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 20);
+  messageDesc(file_thalweg_v1_access, 21);
 
 /**
  * Which access rules to list. An empty field selects all.
@@ -571,7 +621,7 @@ export type ListAccessRulesRequest = Message<"thalweg.v1.ListAccessRulesRequest"
  * Use `create(ListAccessRulesRequestSchema)` to create a new message.
  */
 export const ListAccessRulesRequestSchema: GenMessage<ListAccessRulesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 21);
+  messageDesc(file_thalweg_v1_access, 22);
 
 /**
  * The access rules.
@@ -592,7 +642,7 @@ export type ListAccessRulesResponse = Message<"thalweg.v1.ListAccessRulesRespons
  * Use `create(ListAccessRulesResponseSchema)` to create a new message.
  */
 export const ListAccessRulesResponseSchema: GenMessage<ListAccessRulesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 22);
+  messageDesc(file_thalweg_v1_access, 23);
 
 /**
  * A principal's membership in a role.
@@ -620,7 +670,7 @@ export type RoleMember = Message<"thalweg.v1.RoleMember"> & {
  * Use `create(RoleMemberSchema)` to create a new message.
  */
 export const RoleMemberSchema: GenMessage<RoleMember> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 23);
+  messageDesc(file_thalweg_v1_access, 24);
 
 /**
  * Changes of roles. All of them succeed, or none.
@@ -648,7 +698,7 @@ export type AlterRolesRequest = Message<"thalweg.v1.AlterRolesRequest"> & {
  * Use `create(AlterRolesRequestSchema)` to create a new message.
  */
 export const AlterRolesRequestSchema: GenMessage<AlterRolesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 24);
+  messageDesc(file_thalweg_v1_access, 25);
 
 /**
  * The roles are changed.
@@ -663,7 +713,7 @@ export type AlterRolesResponse = Message<"thalweg.v1.AlterRolesResponse"> & {
  * Use `create(AlterRolesResponseSchema)` to create a new message.
  */
 export const AlterRolesResponseSchema: GenMessage<AlterRolesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 25);
+  messageDesc(file_thalweg_v1_access, 26);
 
 /**
  * Which roles to list. An empty field selects all.
@@ -691,7 +741,7 @@ export type ListRolesRequest = Message<"thalweg.v1.ListRolesRequest"> & {
  * Use `create(ListRolesRequestSchema)` to create a new message.
  */
 export const ListRolesRequestSchema: GenMessage<ListRolesRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 26);
+  messageDesc(file_thalweg_v1_access, 27);
 
 /**
  * The members of roles, ordered by role.
@@ -712,7 +762,7 @@ export type ListRolesResponse = Message<"thalweg.v1.ListRolesResponse"> & {
  * Use `create(ListRolesResponseSchema)` to create a new message.
  */
 export const ListRolesResponseSchema: GenMessage<ListRolesResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 27);
+  messageDesc(file_thalweg_v1_access, 28);
 
 /**
  * The limits of a caller on each broker. 0: no limit. A caller that reaches a limit is slowed down, and gets
@@ -763,7 +813,7 @@ export type Quota = Message<"thalweg.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 28);
+  messageDesc(file_thalweg_v1_access, 29);
 
 /**
  * Ends the caller's login.
@@ -778,7 +828,7 @@ export type LogoutRequest = Message<"thalweg.v1.LogoutRequest"> & {
  * Use `create(LogoutRequestSchema)` to create a new message.
  */
 export const LogoutRequestSchema: GenMessage<LogoutRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 29);
+  messageDesc(file_thalweg_v1_access, 30);
 
 /**
  * The caller's login has ended.
@@ -793,7 +843,7 @@ export type LogoutResponse = Message<"thalweg.v1.LogoutResponse"> & {
  * Use `create(LogoutResponseSchema)` to create a new message.
  */
 export const LogoutResponseSchema: GenMessage<LogoutResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 30);
+  messageDesc(file_thalweg_v1_access, 31);
 
 /**
  * The quota to set.
@@ -814,7 +864,7 @@ export type SetQuotaRequest = Message<"thalweg.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 31);
+  messageDesc(file_thalweg_v1_access, 32);
 
 /**
  * The quota is set.
@@ -829,7 +879,7 @@ export type SetQuotaResponse = Message<"thalweg.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 32);
+  messageDesc(file_thalweg_v1_access, 33);
 
 /**
  * Asks for all quotas.
@@ -844,7 +894,7 @@ export type ListQuotasRequest = Message<"thalweg.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 33);
+  messageDesc(file_thalweg_v1_access, 34);
 
 /**
  * The quotas.
@@ -865,7 +915,7 @@ export type ListQuotasResponse = Message<"thalweg.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 34);
+  messageDesc(file_thalweg_v1_access, 35);
 
 /**
  * What to check.
@@ -907,7 +957,7 @@ export type CheckAccessRequest = Message<"thalweg.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 35);
+  messageDesc(file_thalweg_v1_access, 36);
 
 /**
  * The decision.
@@ -942,7 +992,7 @@ export type CheckAccessResponse = Message<"thalweg.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 36);
+  messageDesc(file_thalweg_v1_access, 37);
 
 /**
  * Asks for the caller's principal.
@@ -957,7 +1007,7 @@ export type DescribeCallerRequest = Message<"thalweg.v1.DescribeCallerRequest"> 
  * Use `create(DescribeCallerRequestSchema)` to create a new message.
  */
 export const DescribeCallerRequestSchema: GenMessage<DescribeCallerRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 37);
+  messageDesc(file_thalweg_v1_access, 38);
 
 /**
  * The caller, as this broker knows it.
@@ -992,7 +1042,7 @@ export type DescribeCallerResponse = Message<"thalweg.v1.DescribeCallerResponse"
  * Use `create(DescribeCallerResponseSchema)` to create a new message.
  */
 export const DescribeCallerResponseSchema: GenMessage<DescribeCallerResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_access, 38);
+  messageDesc(file_thalweg_v1_access, 39);
 
 /**
  * What a principal wants to do with a resource.
@@ -1076,6 +1126,20 @@ export enum AccessOperation {
    * @generated from enum value: ACCESS_OPERATION_OPERATE = 10;
    */
   OPERATE = 10,
+
+  /**
+   * Has no effect. Kafka's tools store rules with it. Only for the cluster.
+   *
+   * @generated from enum value: ACCESS_OPERATION_IDEMPOTENT_WRITE = 11;
+   */
+  IDEMPOTENT_WRITE = 11,
+
+  /**
+   * Has no effect. Kafka's tools store rules with it. Only for the cluster.
+   *
+   * @generated from enum value: ACCESS_OPERATION_CLUSTER_ACTION = 12;
+   */
+  CLUSTER_ACTION = 12,
 }
 
 /**
