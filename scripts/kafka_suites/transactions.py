@@ -47,7 +47,7 @@ def copier(cluster: Cluster, _: Path) -> None:
             cluster.run(f"topic create output-{version} --partitions 3")
             flags = f"--broker-list {cluster.kafka_bootstrap()} --input-topic input --input-partition 0"
             flags += f" --output-topic output-{version} --consumer-group {version} --transactional-id {version}"
-            flags += " --transaction-size 100 --enable-random-aborts"
+            flags += " --transaction-size 100 --transaction-timeout 20000 --enable-random-aborts"
             command = java("tools.TransactionalMessageCopier", flags, version)
             copiers.append(stack.enter_context(Process(version, command)))
         for server in itertools.islice(servers_to_kill(cluster), 10):

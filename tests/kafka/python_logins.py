@@ -1,8 +1,10 @@
 """Kafka's clients for Python log in with each mechanism. The variables PASSWORD and TOKEN have alice's secrets.
+SHORT_TOKEN is valid for 10 s.
 
 python_logins.py BOOTSTRAP FOLDER_OF_CERTIFICATES
 """
 
+import json
 import os
 import sys
 import time
@@ -47,6 +49,35 @@ def confluent(mechanism):
     assert (producer.flush(TIMEOUT), errors) == (0, [None]), (mechanism, errors)
 
 
+def begin_with_short_token():
+    """Returns a function that checks that the connections outlive their first token."""
+    end, connects = time.time() + 10, []
+    tokens = [(os.environ["SHORT_TOKEN"], end - 4)]
+    settings = {"bootstrap.servers": BOOTSTRAP, "ssl.ca.location": f"{CERTS}/ca.crt", "security.protocol": "SASL_SSL"}
+    settings |= {"sasl.mechanism": "OAUTHBEARER", "statistics.interval.ms": 100}
+    producer = confluent_kafka.Producer(
+        settings,
+        oauth_cb=lambda _: tokens.pop() if tokens else (TOKEN, end + 3600),
+        stats_cb=lambda text: connects.extend(one["connects"] for one in json.loads(text)["brokers"].values()),
+    )
+
+    def write():
+        producer.produce("logins", b"again")
+        assert producer.flush(TIMEOUT) == 0
+
+    def check():
+        while time.time() < end + 1:
+            producer.poll(0.1)
+        write()
+        producer.poll(0.3)
+        assert max(connects) == 1, connects
+
+    write()
+    return check
+
+
+check_new_login = begin_with_short_token()
 for one in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", None):
     kafka_python(one)
     confluent(one)
+check_new_login()
