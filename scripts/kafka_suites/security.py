@@ -10,7 +10,7 @@ from .programs import LIMIT, ROOT, java, jvm, run, tool
 # The tests of franz-go that need what Thalweg does not serve.
 FRANZ_GO_SKIPS = {
     "TestShareGroup.*|TestConsumeRegexShareSkipsInternal": "share groups",
-    "TestSCRAMAuth.*": "they connect without TLS; all other tests log in with SCRAM",
+    "TestSCRAMAuth.*": "they connect without TLS; the suite `logins` covers SCRAM",
     "TestOAuthAuth": "its tokens have no signature",
     "Test848RegexBrokerResolves": "a pattern never matches an internal topic here",
     "TestOptValuesCoversEveryOption": "it reads the source of franz-go, and calls no broker",
@@ -65,10 +65,10 @@ def tools(server: Secured, folder: Path) -> None:
 
 
 def franz_go(server: Secured, _: Path) -> None:
-    """The tests of franz-go's client."""
+    """The tests of franz-go's client, with a client certificate."""
     command = [tool("franz-go-tests"), f"-test.timeout={LIMIT}s", f"-test.skip=^({'|'.join(FRANZ_GO_SKIPS)})$"]
-    login = {"KGO_TEST_TLS": f"ca:{server.certs}/ca.crt", "KGO_TEST_SCRAM": f"alice:{server.password}"}
-    run(command, "^PASS$", KGO_SEEDS=server.cluster.kafka_bootstrap(), KGO_TEST_RECORDS="50000", **login)
+    files = f"ca:{server.certs}/ca.crt,cert:{server.certs}/client.crt,key:{server.certs}/client.key"
+    run(command, "^PASS$", KGO_SEEDS=server.cluster.kafka_bootstrap(), KGO_TEST_RECORDS="50000", KGO_TEST_TLS=files)
 
 
 def librdkafka(server: Secured, folder: Path) -> None:

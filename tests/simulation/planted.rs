@@ -45,17 +45,14 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::MarkerBeforeDecision => 22,
-        Bug::CommitBeforeDurable => 11,
-        Bug::WriteWithoutJoining => 15,
+        Bug::MarkerBeforeDecision => 24,
+        Bug::CommitBeforeDurable | Bug::WriteWithoutJoining => 17,
         Bug::UnfencedOwner => 7,
         Bug::AckBeforeSync => 4,
-        Bug::HighWatermarkAhead => 3,
+        Bug::HighWatermarkAhead | Bug::MoveBeforeGivenBack | Bug::NextMarkerDecides => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
         | Bug::TrustsAbortIndex
-        | Bug::MoveBeforeGivenBack
-        | Bug::NextMarkerDecides
         | Bug::LostMarkerStays
         | Bug::TopicKnownByName => 2,
         _ => 1,

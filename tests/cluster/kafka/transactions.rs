@@ -16,7 +16,6 @@ use thalweg_tests::{kafka, kafka_message as message};
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 const INVALID_TXN_STATE: i16 = 48;
 const PRODUCER_FENCED: i16 = 90;
-const TRANSACTION_ABORTABLE: i16 = 120;
 
 /// A producer with the transactional id `a`. It writes to partition 0 of the topic `t`.
 struct Producer {
@@ -160,7 +159,7 @@ async fn late_requests_do_not_act_on_the_next_transaction() {
     let mut late = Producer { kafka: connect(&api).await, ..new };
     assert_eq!(new.end(false).await, 0);
     new.write("two").await;
-    assert!(matches!(late.send("late").await[..], [INVALID_PRODUCER_EPOCH | TRANSACTION_ABORTABLE]));
+    assert_eq!(late.send("late").await, [INVALID_TXN_STATE]);
     late.end(false).await;
     assert_eq!(new.end(true).await, 0);
 

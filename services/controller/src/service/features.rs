@@ -271,6 +271,9 @@ mod tests {
     fn a_cluster_is_founded_at_the_highest_level_that_all_voters_support() {
         assert_eq!(founding_level(std::iter::empty()), FEATURE_LEVEL);
         assert_eq!(founding_level([FeatureLevels::SUPPORTED, FeatureLevels::NOT_REPORTED].into_iter()), 1);
-        assert_eq!(founding_level([FeatureLevels { min: 1, max: 9 }].into_iter()), FEATURE_LEVEL);
+        assert_eq!(
+            founding_level([FeatureLevels { min: 1, max: FEATURE_LEVEL + 1 }].into_iter()),
+            FEATURE_LEVEL
+        );
     }
 }

@@ -89,12 +89,15 @@ async fn change(global: &Global, args: UserArgs) -> Result<(), CliError> {
 }
 
 fn user_json(user: &proto::UserDescription) -> Value {
-    json!({
+    let mut described = json!({
         "principal": user.principal,
         "password_set_at": user.password_set_at_ms,
         "logins": user.login_count,
-        "scram": Vec::from_iter(user.scram.iter().map(|keys| &keys.mechanism)),
-    })
+    });
+    if !user.scram.is_empty() {
+        described["scram"] = user.scram.iter().map(|keys| keys.mechanism.as_str()).collect();
+    }
+    described
 }
 
 /// Runs `thalweg login`.
