@@ -1,16 +1,16 @@
-"""Suites for a cluster with TLS and access control."""
+"""Suites with logins."""
 
 import os
+import secrets
 from pathlib import Path
 
-from servers import Secured
+from servers import Cluster, Secured, dev
 
 from .programs import LIMIT, ROOT, java, jvm, run, tool
 
 # The tests of franz-go that need what Thalweg does not serve.
 FRANZ_GO_SKIPS = {
     "TestShareGroup.*|TestConsumeRegexShareSkipsInternal": "share groups",
-    "TestSCRAMAuth.*": "they connect without TLS; the suite `logins` covers SCRAM",
     "TestOAuthAuth": "its tokens have no signature",
     "Test848RegexBrokerResolves": "a pattern never matches an internal topic here",
     "TestOptValuesCoversEveryOption": "it reads the source of franz-go, and calls no broker",
@@ -64,11 +64,15 @@ def tools(server: Secured, folder: Path) -> None:
     check("ConfigCommand", "--alter --user bob --delete-config SCRAM-SHA-256", "Completed")
 
 
-def franz_go(server: Secured, _: Path) -> None:
-    """The tests of franz-go's client, with a client certificate."""
+def franz_go(cluster: Cluster, folder: Path) -> None:
+    """The tests of franz-go's client. Some of them cannot use TLS, and those of SCRAM want a second cluster."""
     command = [tool("franz-go-tests"), f"-test.timeout={LIMIT}s", f"-test.skip=^({'|'.join(FRANZ_GO_SKIPS)})$"]
-    files = f"ca:{server.certs}/ca.crt,cert:{server.certs}/client.crt,key:{server.certs}/client.key"
-    run(command, "^PASS$", KGO_SEEDS=server.cluster.kafka_bootstrap(), KGO_TEST_RECORDS="50000", KGO_TEST_TLS=files)
+    file, secret = folder / "secret", secrets.token_hex(16)
+    file.write_text(secret)
+    with dev(cluster.binary, "--access-control=required", f"--admin-token-file={file}") as second:
+        second.run(f"user create alice --scram --password-file {file} --token-file {file}")
+        scram = {"KGO_TEST_SCRAM_SEEDS": second.kafka_bootstrap(), "KGO_TEST_SCRAM": f"alice:{secret}"}
+        run(command, "^PASS$", KGO_SEEDS=cluster.kafka_bootstrap(), KGO_TEST_RECORDS="50000", **scram)
 
 
 def librdkafka(server: Secured, folder: Path) -> None:
