@@ -91,7 +91,7 @@ impl World {
             },
             partitions: partitions.iter().map(at).collect(),
             metadata_version: self.image.version(),
-            lease: LeaseEpoch(1),
+            lease: LeaseEpoch(7),
         };
         self.queues.add(order, &self.image, self.now).len()
     }
@@ -199,7 +199,7 @@ fn only_newer_metadata_shows_that_a_topic_is_deleted() {
         },
         partitions: vec![TopicPartition::new(TopicName::new("v").unwrap(), PartitionId(0))],
         metadata_version: version,
-        lease: LeaseEpoch(1),
+        lease: LeaseEpoch(7),
     };
     assert!(world.queues.add(order, &world.image, world.now).is_empty());
     assert!(world.requests().is_empty(), "it waits for that metadata");

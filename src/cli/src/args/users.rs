@@ -1,6 +1,7 @@
 //! Arguments of `thalweg user` and `thalweg login`.
 
 use super::access::principal;
+use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,7 +31,7 @@ A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no
         password: PasswordArgs,
         /// Let Kafka's clients log in with SCRAM too. Use a long, random password: the stored keys are much easier to
         /// attack than the usual hash
-        #[arg(long)]
+        #[arg(long, env = "THALWEG_USER_SCRAM", value_parser = FalseyValueParser::new())]
         scram: bool,
     },
     /// List the users who have passwords
@@ -45,10 +46,10 @@ A new user may do nothing. Grant rights with `thalweg acl add`. Programs need no
         #[command(flatten)]
         password: PasswordArgs,
         /// Let Kafka's clients log in with SCRAM too [default: as before]
-        #[arg(long)]
+        #[arg(long, env = "THALWEG_USER_SCRAM", value_parser = FalseyValueParser::new())]
         scram: bool,
         /// Remove the user's keys for SCRAM
-        #[arg(long, conflicts_with = "scram")]
+        #[arg(long, env = "THALWEG_USER_NO_SCRAM", value_parser = FalseyValueParser::new(), conflicts_with = "scram")]
         no_scram: bool,
     },
     /// Replace your own password. Your logins end

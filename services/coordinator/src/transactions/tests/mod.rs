@@ -521,8 +521,8 @@ fn t14_a_new_owner_sends_the_markers_of_every_decided_transaction_again() {
     server.mark(&before, &at(0), false);
     server.restart();
     let mut again = server.orders[0].clone();
-    assert_eq!(again.marker.coordinator_epoch, 2);
-    again.marker.coordinator_epoch = 1;
+    assert_eq!((again.lease, again.marker.coordinator_epoch), (LeaseEpoch(2), 2));
+    (again.lease, again.marker.coordinator_epoch) = (LeaseEpoch(1), 1);
     assert_eq!(again, before, "a partition takes the same marker twice");
     server.mark_all();
     server.join("a", second, 0).unwrap();
