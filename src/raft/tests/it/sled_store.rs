@@ -4,6 +4,8 @@ use crate::harness::identity;
 use crate::store_suite::{entry, snapshot};
 use std::fs;
 use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
 use thalweg_raft::{HardState, RaftStore, SledStore, StoreError, WriteBatch};
 
 fn batch(index: u64) -> WriteBatch {
@@ -87,7 +89,9 @@ fn a_torn_tail_never_parts_the_hard_state_from_its_entries() {
 fn a_store_of_another_format_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     drop(SledStore::open(folder.path(), identity(1)).unwrap());
-    let db = sled::open(folder.path().join("sled")).unwrap();
+    // sled's threads release its lock a moment after the drop.
+    let open = |_| sled::open(folder.path().join("sled")).map_err(|_| sleep(Duration::from_millis(10))).ok();
+    let db = (0..3_000).find_map(open).unwrap();
     let mut record = db.get(b"MI").unwrap().unwrap().to_vec();
     record[3] = 2;
     db.insert(b"MI", record).unwrap();
