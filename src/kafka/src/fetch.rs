@@ -3,12 +3,12 @@
 use crate::codes;
 use crate::frame::{Header, ProtocolError, Response, ResponseWriter};
 use crate::session::Call;
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use kafka_wire::FetchRequest;
 use kafka_wire::fetch_request::FetchTopic;
 use kafka_wire_core::Encoder;
 use std::time::Duration;
-use thalweg_core::stored_read::{StoredFetch, StoredPartition, WantedPartition, WantedTopic};
+use thalweg_core::stored_read::{Piece, StoredFetch, StoredPartition, WantedPartition, WantedTopic};
 use thalweg_core::{Offset, ProducerId};
 use thalweg_proto::ApiError;
 
@@ -129,7 +129,7 @@ impl Writer {
             // No other replica is preferred.
             self.to.open.put_i32(-1);
         }
-        self.put_len(Some(stored.batches.iter().map(Bytes::len).sum()))?;
+        self.put_len(Some(stored.batches.iter().map(Piece::size).sum()))?;
         stored.batches.into_iter().for_each(|batches| self.to.put_shared(batches));
         self.end_struct();
         Ok(())
@@ -149,6 +149,7 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use kafka_wire::FetchResponse;
     use kafka_wire::fetch_request::FetchPartition;
     use kafka_wire::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
@@ -158,7 +159,7 @@ mod tests {
     fn the_response_is_what_the_library_encodes_in_every_version() {
         let (small, large) = (Bytes::from(vec![1; 10]), Bytes::from(vec![2; 5_000]));
         let stored = StoredPartition {
-            batches: vec![large.clone(), large.clone(), small.clone()],
+            batches: [large.clone(), large.clone(), small.clone()].map(Piece::Memory).to_vec(),
             aborted: Some(vec![(ProducerId(7), Offset(3))]),
             high_watermark: Offset(30),
             last_stable_offset: Offset(20),
@@ -188,13 +189,14 @@ mod tests {
         ];
         let responses = vec![message!(FetchableTopicResponse { topic: "t".into(), partitions })];
         let expected = message!(FetchResponse { throttle_time_ms: 7, responses });
+        let joined = |pieces: &[Piece]| Vec::from_iter(pieces.iter().flat_map(Piece::in_memory)).concat();
         for version in 4..=12 {
             let frame = [0, 0, 0, 11, 0, 1, 0, version, 0, 0, 0, 9, 0, 0, 0];
             let (header, _) = Header::decode(Bytes::copy_from_slice(&frame)).unwrap();
             let results = vec![Ok(stored.clone()), Err(ApiError::new(ErrorCode::NotLeader, ""))];
             let pieces = encode(&header, 7, codes::NONE, &topics, results).unwrap();
-            assert_eq!(pieces.concat(), header.respond(&expected).unwrap().concat(), "version {version}");
-            assert_eq!(pieces[1].as_ptr(), large.as_ptr(), "the records are not copied");
+            assert_eq!(joined(&pieces), joined(&header.respond(&expected).unwrap()), "version {version}");
+            assert_eq!(pieces[1].in_memory().unwrap().as_ptr(), large.as_ptr(), "the records are not copied");
         }
     }
 }

@@ -131,6 +131,32 @@ async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead()
 }
 
 #[tokio::test]
+async fn a_slow_reader_gets_whole_answers_from_the_file_of_a_deleted_topic() {
+    let (dev, api) = start().await;
+    api.create_topic("cached", 1, &[("write.caching", "true")]).await;
+    let mut kafka = connect(&api).await;
+    let sent = Vec::from_iter((0..32).map(|n| batch(&[&vec![n; 900_000]])));
+    for batch in &sent {
+        produce(&mut kafka, "cached", batch.clone()).await;
+    }
+    let request = |offset| {
+        let mut request = fetch_request("cached", 0, offset);
+        (request.max_bytes, request.topics[0].partitions[0].partition_max_bytes) = (8 << 20, 8 << 20);
+        request
+    };
+    let mut got = fetch(&mut kafka, &request(0)).await.records.unwrap().to_vec();
+    // This answer is larger than the buffers of the socket.
+    kafka.send(12, &request(BatchIter::new(&got).count() as i64)).await.unwrap();
+    api.end_offset("cached", 0).await;
+    dev.cli(&["topic", "delete", "cached"]).run().ok();
+    let mut answer = kafka.receive::<FetchRequest>(12).await.unwrap();
+    got.extend(answer.responses.remove(0).partitions.remove(0).records.unwrap());
+    let got = Vec::from_iter(BatchIter::new(&got).map(Result::unwrap));
+    assert_eq!(got.len(), 18);
+    assert!(got.iter().zip(&sent).all(|(got, sent)| got.bytes[16..] == sent[16..]));
+}
+
+#[tokio::test]
 async fn a_fetch_waits_for_records_and_names_what_is_wrong() {
     let (_dev, api) = start().await;
     let mut kafka = connect(&api).await;

@@ -7,28 +7,27 @@ use super::KafkaPort;
 use super::call::Call;
 use super::frames::{Frames, SMALL_BYTES};
 use super::login::Login;
+use super::socket::{self, Outgoing};
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::caller::Caller;
 use crate::read::ahead::ReadAhead;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures_util::FutureExt;
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::io::IoSlice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use thalweg_core::stored_read::Piece;
 use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 
 /// The most requests that have begun and are not answered. Clients send 5.
 const MAX_BEGUN: usize = 64;
-/// The most pieces of responses in one write to the socket.
-const MAX_PIECES: usize = 128;
 /// How long the requests of a closed connection go on. A client may leave its group and close at once.
 const AFTER_CLOSE: Duration = Duration::from_secs(1);
 
@@ -70,10 +69,10 @@ struct Held {
 pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake }: Accepted) {
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let login_ended = login.ended();
-    let ahead = Arc::new(ReadAhead::default());
-    let (from, to) = tokio::io::split(io);
+    let (from, to) = socket::split(io, port.server.stall_timeout);
+    let ahead = Arc::new(ReadAhead::new(to.sends_files()));
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
-    let answering = answer_all(&port, to, to_answer);
+    let answering = answer_all(to, to_answer);
     tokio::pin!(answering);
     let ends_with_connection = AtomicBool::new(false);
     let beginning = async {
@@ -185,35 +184,30 @@ async fn read_frame(
 }
 
 /// Waits for the answers and sends them. Those that are ready together share a write.
-async fn answer_all(
-    port: &KafkaPort,
-    mut to: impl AsyncWrite + Unpin,
-    mut begun: mpsc::Receiver<Begun>,
-) -> End {
+async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>) -> End {
     let mut unsent = Unsent::default();
     let answering = async {
         loop {
-            let Some(Begun { answer, held }) = unsent.send_unless_ready(port, &mut to, begun.recv()).await?
-            else {
+            let Some(Begun { answer, held }) = unsent.send_unless_ready(&mut to, begun.recv()).await? else {
                 return Ok(());
             };
-            let response = unsent.send_unless_ready(port, &mut to, answer).await??;
+            let response = unsent.send_unless_ready(&mut to, answer).await??;
             if let Some(call) = &held.call {
-                call.count_response(response.iter().map(Bytes::len).sum());
+                call.count_response(response.iter().map(Piece::size).sum());
             }
             unsent.pieces.extend(response);
             unsent.held.push(held);
         }
     };
     let ended: Result<(), End> = answering.await;
-    let sent = unsent.send(port, &mut to).await;
+    let sent = unsent.send(&mut to).await;
     ended.and(sent).err().unwrap_or(End::Closed)
 }
 
 /// Responses that are not written to the socket yet.
 #[derive(Default)]
 struct Unsent {
-    pieces: VecDeque<Bytes>,
+    pieces: VecDeque<Piece>,
     held: Vec<Held>,
 }
 
@@ -221,8 +215,7 @@ impl Unsent {
     /// Waits for `next`. Sends the responses first, unless `next` is ready at once and they are few.
     async fn send_unless_ready<T>(
         &mut self,
-        port: &KafkaPort,
-        to: &mut (impl AsyncWrite + Unpin),
+        to: &mut Outgoing,
         next: impl Future<Output = T>,
     ) -> Result<T, End> {
         tokio::pin!(next);
@@ -232,30 +225,16 @@ impl Unsent {
             {
                 return Ok(ready);
             }
-            self.send(port, to).await?;
+            self.send(to).await?;
         }
         Ok(next.await)
     }
 
-    async fn send(&mut self, port: &KafkaPort, to: &mut (impl AsyncWrite + Unpin)) -> Result<(), End> {
-        let stall_timeout = port.server.stall_timeout.unwrap_or(Duration::MAX);
+    async fn send(&mut self, to: &mut Outgoing) -> Result<(), End> {
+        // After an error the pieces are gone, so that none is sent twice.
         let mut pieces = std::mem::take(&mut self.pieces);
-        while !pieces.is_empty() {
-            let slices = Vec::from_iter(pieces.iter().take(MAX_PIECES).map(|piece| IoSlice::new(piece)));
-            let written =
-                timeout(stall_timeout, to.write_vectored(&slices)).await.map_err(|_| End::Silent)?;
-            let mut written = written.ok().filter(|written| *written > 0).ok_or(End::Closed)?;
-            while let Some(piece) = pieces.front_mut().filter(|_| written > 0) {
-                let len = written.min(piece.len());
-                piece.advance(len);
-                written -= len;
-                if piece.is_empty() {
-                    pieces.pop_front();
-                }
-            }
-        }
+        to.send(&mut pieces).await?;
         self.pieces = pieces;
-        timeout(stall_timeout, to.flush()).await.map_err(|_| End::Silent)?.map_err(|_| End::Closed)?;
         self.held.drain(..).filter_map(|held| held.call).for_each(|call| call.read_ahead());
         Ok(())
     }

@@ -5,6 +5,7 @@ mod call;
 mod connection;
 mod frames;
 mod login;
+mod socket;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::stored_read::StoredPartition;
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_partition::read::{ReadLimits, StoredRead, read_stored};
+use thalweg_partition::read::{ReadLimits, StoredRead, read_stored, read_stored_in_place, update_ends};
 use thalweg_partition::replicas::Partition;
 use tokio::sync::Notify;
 
@@ -35,8 +35,9 @@ pub(super) struct Ahead {
 }
 
 /// What is read ahead for one connection.
-#[derive(Default)]
 pub struct ReadAhead {
+    /// Whether the connection can send batches from their file.
+    sends_files: bool,
     state: Mutex<State>,
     filled: Notify,
 }
@@ -50,6 +51,11 @@ struct State {
 }
 
 impl ReadAhead {
+    /// With `sends_files`, batches stay in their file if they can (ADR 44).
+    pub fn new(sends_files: bool) -> ReadAhead {
+        ReadAhead { sends_files, state: Mutex::default(), filled: Notify::new() }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         // Each entry is valid by itself, so a poisoned lock still guards valid data.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -69,9 +75,13 @@ impl ReadAhead {
             }
             let limits = ReadLimits { max_bytes, whole_first: false, checked: 0 };
             let mut found = StoredPartition::unknown();
+            let Position { partition, offset, committed_only, .. } = &at;
+            let in_place =
+                || read_stored_in_place(partition, *offset, *committed_only, max_bytes, &mut found);
             // After an error, the request reads by itself and gets the error.
-            let read = read_stored(&at.partition, at.offset, at.committed_only, limits, &mut found);
-            if let Some(read) = read.ok().filter(|read| read.bytes > 0) {
+            let read = (self.sends_files.then(in_place).flatten())
+                .or_else(|| read_stored(partition, *offset, *committed_only, limits, &mut found).ok());
+            if let Some(read) = read.filter(|read| read.bytes > 0) {
                 let (key, _bytes) = (Arc::as_ptr(&at.partition).addr(), local.answers.charge(read.bytes));
                 state.read.insert(key, Ahead { at, found, read, _bytes });
                 self.filled.notify_one();
@@ -83,14 +93,11 @@ impl ReadAhead {
     /// caller must check that the broker still leads in the position's epoch.
     pub(super) fn take(&self, at: &Position, max_bytes: usize) -> Option<Ahead> {
         let mut ahead = self.state().read.remove(&Arc::as_ptr(&at.partition).addr())?;
-        let (log, found) = (at.partition.log(), &mut ahead.found);
-        (found.last_stable_offset, found.high_watermark) = (log.last_stable_offset(), log.high_watermark());
-        found.log_start_offset = log.log_start_offset();
-        let end = if at.committed_only { found.last_stable_offset } else { found.high_watermark };
+        let end = update_ends(&at.partition, at.committed_only, &mut ahead.found);
         ahead.read.has_more = ahead.read.next_offset < end;
         let key = |at: &Position| (at.epoch, at.offset, at.committed_only);
         let fits = key(&ahead.at) == key(at) && ahead.read.bytes <= max_bytes;
-        (fits && found.log_start_offset <= at.offset).then_some(ahead)
+        (fits && ahead.found.log_start_offset <= at.offset).then_some(ahead)
     }
 
     /// Drops old batches, so that an idle reader holds no memory. Never returns.

@@ -22,6 +22,7 @@ use std::fmt;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::ScramMechanism;
+use thalweg_core::stored_read::Piece;
 use thalweg_proto::ApiError;
 
 const PLAIN: &str = "PLAIN";
@@ -191,7 +192,8 @@ impl Sasl {
         let (answer, _) =
             self.step(token, authenticator).await.map_err(|error| ProtocolError::Login(error.message))?;
         let len = u32::try_from(answer.len()).expect("the answer is not much longer than the request");
-        Ok(Greeted { response: vec![[&len.to_be_bytes(), &answer[..]].concat().into()], refusal: None })
+        let frame = [&len.to_be_bytes(), &answer[..]].concat();
+        Ok(Greeted { response: vec![Piece::Memory(frame.into())], refusal: None })
     }
 
     /// Handles a client's message. Returns the server's, and after the last one the lifetime of the credential.

@@ -28,6 +28,7 @@ mod open;
 mod pieces;
 mod producers;
 mod read;
+mod read_in_place;
 mod read_tail;
 mod recover;
 mod retention;
@@ -48,6 +49,7 @@ pub(crate) use flush::{JournalAttempt, JournaledLog};
 pub(crate) use open::OpenLog;
 pub use open::RecoveryReport;
 pub use read::{LogRead, MAX_READ_BYTES, ReadBound};
+pub use read_in_place::BatchesInPlace;
 pub use read_tail::{TailRead, TailReader};
 
 use crate::committer::FlushListener;

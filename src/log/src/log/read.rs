@@ -81,12 +81,13 @@ pub(super) struct Hints {
     next: usize,
 }
 
+/// The batch that begins at `offset` is at `position` of the segment with this base offset.
 #[derive(Debug, Clone, Copy)]
-struct Hint {
-    generation: u64,
-    segment: Offset,
-    offset: Offset,
-    position: u64,
+pub(super) struct Hint {
+    pub generation: u64,
+    pub segment: Offset,
+    pub offset: Offset,
+    pub position: u64,
 }
 
 /// The largest result of one read in bytes, unless a single batch is larger. It limits the buffer, whatever a
@@ -387,14 +388,14 @@ impl Log {
         }
     }
 
-    fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<u64> {
+    pub(super) fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<u64> {
         let hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let fits =
             |hint: &&Hint| hint.generation == generation && hint.segment == segment && hint.offset == offset;
         hints.entries.iter().flatten().find(fits).map(|hint| hint.position)
     }
 
-    fn leave_hint(&self, hint: Hint) {
+    pub(super) fn leave_hint(&self, hint: Hint) {
         let mut hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let known = |old: &Option<Hint>| {
             old.is_some_and(|old| old.segment == hint.segment && old.offset == hint.offset)

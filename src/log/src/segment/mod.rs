@@ -63,6 +63,8 @@ pub(crate) struct Segment {
     size: AtomicU64,
     /// The checksums of all batches below this position were checked since the segment was opened.
     verified: AtomicU64,
+    /// How often the file was truncated.
+    cuts: AtomicU64,
     /// Disk space is reserved up to this position.
     reserved: AtomicU64,
     /// Whether some bytes are not synced.
@@ -133,6 +135,7 @@ impl Segment {
             index_interval: config.index_interval_bytes,
             size: AtomicU64::new(size),
             verified: AtomicU64::new(0),
+            cuts: AtomicU64::new(0),
             reserved: AtomicU64::new(size),
             dirty: AtomicBool::new(false),
             file: Mutex::new(Some(file)),
@@ -216,6 +219,11 @@ impl Segment {
     /// The position up to which the batches were checked since the segment was opened.
     pub fn verified(&self) -> u64 {
         self.verified.load(Ordering::Acquire)
+    }
+
+    /// How often the file was truncated. While this stays, the bytes below an earlier size stay too.
+    pub fn cuts(&self) -> u64 {
+        self.cuts.load(Ordering::Acquire)
     }
 
     /// Notes that the batches in `[from, to)` were checked.

@@ -221,6 +221,7 @@ impl Segment {
         let file = self.file().map_err(io)?;
         if position < self.size() || position < file.len().map_err(io)? {
             self.size.store(position, Ordering::Release);
+            self.cuts.fetch_add(1, Ordering::AcqRel);
             self.verified.fetch_min(position, Ordering::AcqRel);
             file.set_len(position).map_err(io)?;
             self.file_time_changed();

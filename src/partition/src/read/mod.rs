@@ -3,7 +3,7 @@
 pub mod divergence;
 mod stored;
 
-pub use stored::{StoredRead, read_stored};
+pub use stored::{StoredRead, read_stored, read_stored_in_place, update_ends};
 
 use crate::errors;
 use crate::replicas::Partition;

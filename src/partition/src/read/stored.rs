@@ -3,9 +3,10 @@
 use super::{ReadLimits, check_damage, count_records};
 use crate::errors;
 use crate::replicas::Partition;
+use std::sync::Arc;
 use thalweg_core::Offset;
 use thalweg_core::batch::BatchIter;
-use thalweg_core::stored_read::StoredPartition;
+use thalweg_core::stored_read::{FileRange, Piece, StoredPartition};
 use thalweg_log::{LogRead, ReadBound};
 use thalweg_proto::ApiError;
 
@@ -36,8 +37,7 @@ pub fn read_stored(
     found: &mut StoredPartition,
 ) -> Result<StoredRead, ApiError> {
     let log = partition.log();
-    let bound = if committed_only { ReadBound::StoredStable } else { ReadBound::Stored };
-    let read = log.read(from, limits.max_bytes, bound, limits.whole_first);
+    let read = log.read(from, limits.max_bytes, bound(committed_only), limits.whole_first);
     let mut read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
     check_damage(partition, from, &read.data, limits.checked)?;
     let is_cut = cut_at_lost_marker(&mut read);
@@ -55,7 +55,7 @@ pub fn read_stored(
     found.last_stable_offset = read.last_stable_offset;
     found.log_start_offset = read.log_start_offset;
     if bytes > 0 {
-        found.batches.push(read.data);
+        found.batches.push(Piece::Memory(read.data));
     }
     let end = if committed_only { read.last_stable_offset } else { read.high_watermark };
     Ok(StoredRead {
@@ -65,6 +65,38 @@ pub fn read_stored(
         has_more: read.next_offset < end,
         must_end: is_cut || ends_in_aborted,
     })
+}
+
+/// Like [`read_stored`], but the batches stay in their file. `None` if they must be read; see
+/// [`Log::read_in_place`](thalweg_log::Log::read_in_place).
+pub fn read_stored_in_place(
+    partition: &Partition,
+    from: Offset,
+    committed_only: bool,
+    max_bytes: usize,
+    found: &mut StoredPartition,
+) -> Option<StoredRead> {
+    let log = partition.log();
+    let read = log.read_in_place(from, max_bytes, bound(committed_only))?;
+    let (bytes, records, next_offset) = (read.size(), read.records, read.next_offset);
+    found.batches.push(Piece::File(Arc::new(read)));
+    if committed_only {
+        found.aborted.get_or_insert_default();
+    }
+    let has_more = next_offset < update_ends(partition, committed_only, found);
+    Some(StoredRead { bytes, records, next_offset, has_more, must_end: false })
+}
+
+/// Sets the offsets in `found` to those that the log has now. Returns the end of what the reader may read.
+pub fn update_ends(partition: &Partition, committed_only: bool, found: &mut StoredPartition) -> Offset {
+    let log = partition.log();
+    (found.last_stable_offset, found.high_watermark) = (log.last_stable_offset(), log.high_watermark());
+    found.log_start_offset = log.log_start_offset();
+    if committed_only { found.last_stable_offset } else { found.high_watermark }
+}
+
+fn bound(committed_only: bool) -> ReadBound {
+    if committed_only { ReadBound::StoredStable } else { ReadBound::Stored }
 }
 
 /// A reader drops the batches of a listed producer until it sees its marker. So if the marker of an aborted
