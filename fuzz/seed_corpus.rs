@@ -55,7 +55,7 @@ fn main() -> io::Result<()> {
     }
     for (name, outcome) in [("commit", Outcome::Commit), ("abort", Outcome::Abort)] {
         let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(1));
-        let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 3, keeps_epoch: false };
+        let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 3, keeps_epoch: false, began_after: None };
         write(&corpus.join("end_marker"), name, &marker.encode(Timestamp(1_700_000_000_000)))?;
     }
     // Entries of version, producer id, first offset, marker and last stable offset.

@@ -34,7 +34,7 @@ static CLOSED: LazyLock<DiskCopy> = LazyLock::new(|| {
         log.append_as_leader(&batch, LeaderEpoch(0), Timestamp(1)).expect("the disk has no faults");
         let outcome = if epoch % 2 == 0 { Outcome::Abort } else { Outcome::Commit };
         let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(epoch + 1));
-        let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 0, keeps_epoch: false };
+        let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 0, keeps_epoch: false, began_after: None };
         log.append_marker(&marker, LeaderEpoch(0), Timestamp(1)).expect("the disk has no faults");
     }
     log.request_flush();

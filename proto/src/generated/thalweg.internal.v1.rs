@@ -2561,6 +2561,10 @@ pub struct TransactionMarker {
     /// `coordinator_epoch` is higher than in all earlier markers.
     #[prost(bool, tag = "6")]
     pub keeps_epoch: bool,
+    /// The number of the marker before the transaction, if that had the same epoch. This marker does not end a
+    /// transaction that began earlier.
+    #[prost(int32, optional, tag = "7")]
+    pub began_after: ::core::option::Option<i32>,
 }
 /// The results.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2622,6 +2626,10 @@ pub struct JoinTransactionReply {
     /// epoch, its marker has.
     #[prost(int32, tag = "2")]
     pub last_marker: i32,
+    /// The number of the marker before this transaction, if that had the same epoch. Before the first batch, the leader
+    /// then writes a marker with the number `last_marker` that ends nothing, unless the partition has one.
+    #[prost(int32, optional, tag = "3")]
+    pub began_after: ::core::option::Option<i32>,
 }
 /// Ends a transaction. The answer is a thalweg.v1.EndTransactionResponse.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2686,6 +2694,9 @@ pub struct CommitTransactionOffsets {
     /// member of the group.
     #[prost(int32, optional, tag = "4")]
     pub last_marker: ::core::option::Option<i32>,
+    /// From the same answer. The commit is refused while offsets of an earlier transaction are pending.
+    #[prost(int32, optional, tag = "5")]
+    pub began_after: ::core::option::Option<i32>,
 }
 /// Ends transactions in one shard of __consumer_offsets. Answered when the shard's log has the result.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2719,7 +2730,8 @@ pub struct OpenTransaction {
     /// The producer epoch.
     #[prost(int32, tag = "4")]
     pub producer_epoch: i32,
-    /// The `coordinator_epoch` of the producer's last marker in the partition; 0 or less if it has none.
+    /// The `coordinator_epoch` of the producer's last marker in the partition; 0 or less if it has none, -2 if
+    /// that is not known.
     #[prost(int32, tag = "5")]
     pub last_marker: i32,
 }

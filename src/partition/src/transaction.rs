@@ -51,6 +51,12 @@ pub fn must_join(partition: &Partition, id: ProducerId, epoch: ProducerEpoch) ->
     !partition.log().has_open_transaction(id, epoch)
 }
 
+/// Like [`must_join`], for a producer that may have several transactions in one epoch. Also `true` if the open
+/// transaction has no batch from this leadership: it may be an earlier one whose marker was lost.
+pub fn must_confirm(partition: &Partition, id: ProducerId, epoch: ProducerEpoch) -> bool {
+    must_join(partition, id, epoch) || partition.log().has_inherited_transaction(id)
+}
+
 /// Whether the partition knows a newer epoch of the producer. Only for planted bugs.
 fn has_ended(partition: &Partition, id: ProducerId, epoch: ProducerEpoch) -> bool {
     let newer = |entry: &ProducerEntry| entry.producer_id == id && entry.producer_epoch > epoch;

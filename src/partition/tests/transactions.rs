@@ -90,6 +90,7 @@ impl Leader {
             outcome,
             coordinator_epoch: 1,
             keeps_epoch: false,
+            began_after: None,
         };
         append_marker(&self.partition, &self.role, &marker, Moment::from(NOW))
     }
@@ -140,6 +141,7 @@ fn a_marker_before_records_is_synced_with_them_or_when_none_come() {
             outcome: Outcome::Commit,
             coordinator_epoch: 1,
             keeps_epoch: false,
+            began_after: None,
         };
         append_marker_before_records(&leader.partition, &leader.role, &marker, Moment::from(NOW)).unwrap()
     };

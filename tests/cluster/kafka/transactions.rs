@@ -1,18 +1,25 @@
 //! Transactions in both of Kafka's protocols.
 
 use super::{Kafka, connect, start};
-use crate::harness::{Api, Dev, Transactional, batch_of, eventually, within};
+use crate::harness::{Api, Cluster, Dev, Setup, Transactional, batch_of, eventually, within};
 use crate::transactions::lost_outcomes::{await_committed, lose_controller};
-use kafka_wire::{DescribeTransactionsRequest, OffsetFetchRequest, RequestResponsePair};
+use kafka_wire::{
+    DescribeTransactionsRequest, EndTxnRequest, OffsetFetchRequest, ProduceRequest, RequestResponsePair,
+};
 use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::fmt::Debug;
 use std::time::Duration;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
 use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
+use thalweg_proto::v1;
 use thalweg_tests::kafka::codes;
 use thalweg_tests::{kafka, kafka_message as message};
 
+const NOT_ENOUGH_REPLICAS: i16 = 19;
+const OUT_OF_ORDER_SEQUENCE: i16 = 45;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
 const INVALID_TXN_STATE: i16 = 48;
 const PRODUCER_FENCED: i16 = 90;
@@ -52,8 +59,8 @@ impl Producer {
         within(R::NAME, repeat).await
     }
 
-    /// Sends the next batch, and nothing before it.
-    async fn send(&mut self, value: &str) -> Vec<i16> {
+    /// The request with the next batch.
+    fn next_batch(&self, value: &str) -> ProduceRequest {
         let stamp = ProducerStamp {
             producer_id: ProducerId(self.who.1),
             producer_epoch: ProducerEpoch(self.who.2),
@@ -63,14 +70,30 @@ impl Producer {
         let mut request =
             kafka::produce_request("t", 0, -1, batch_of(Compression::None, stamp, &[value.as_bytes()]));
         request.transactional_id = Some("a".into());
+        request
+    }
+
+    /// Sends the next batch, and nothing before it.
+    async fn send(&mut self, value: &str) -> Vec<i16> {
+        let request = self.next_batch(value);
         let refused = codes(&self.call(if self.is_new { 12 } else { 9 }, &request).await);
         self.sequence += i32::from(refused.is_empty());
         refused
     }
 
+    async fn add(&mut self, topic: &str) {
+        assert_eq!(codes(&self.call(3, &kafka::add_partition_request(self.who, topic, 0)).await), [0; 0]);
+    }
+
+    /// Runs a transaction that has only the topic `other`.
+    async fn skip_partition(&mut self, commits: bool) {
+        self.add("other").await;
+        assert_eq!(self.end(commits).await, 0);
+    }
+
     async fn write(&mut self, value: &str) {
         if !self.is_new {
-            assert_eq!(codes(&self.call(3, &kafka::add_partition_request(self.who, "t", 0)).await), [0; 0]);
+            self.add("t").await;
         }
         assert_eq!(self.send(value).await, [0; 0]);
     }
@@ -215,6 +238,154 @@ async fn a_restored_topic_learns_the_outcome_that_it_has_missed_in_a_shared_epoc
     });
     producer.reconnect(&dev).await;
     assert_eq!(producer.end(true).await, 0);
+    producer.skip_partition(false).await;
     dev.cli(&["cluster", "set-aside", "restore", "t"]).run().ok();
+    // Neither the marker nor the batch of a later transaction joins the open one.
+    producer.add("t").await;
+    assert_eq!(producer.end(false).await, 0);
+    producer.write("aborted").await;
+    assert_eq!(producer.end(false).await, 0);
+    producer.write("two").await;
+    assert_eq!(producer.end(true).await, 0);
+    await_committed(&dev, "t", "one\ntwo\n");
+}
+
+/// Sends an abort marker to partition 0 of `t`, as a late call of the coordinator would.
+async fn send_late_marker(api: &Api, (_, producer_id, epoch): kafka::Transactional<'_>, number: i32) {
+    let marker = internal::TransactionMarker {
+        producer_id,
+        producer_epoch: epoch.into(),
+        coordinator_epoch: number,
+        topics: vec![v1::TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() }],
+        keeps_epoch: true,
+        ..Default::default()
+    };
+    let request = internal::WriteMarkersRequest { markers: vec![marker] };
+    TransactionMarkerServiceClient::new(api.channel.clone()).write_markers(request).await.unwrap();
+}
+
+/// The number of the last marker that partition 0 of this topic has of its only producer.
+async fn last_marker(api: &Api, topic: &str) -> i32 {
+    let request = v1::DescribeProducersRequest {
+        partitions: vec![v1::ProducersPartition { topic: topic.into(), ..Default::default() }],
+        ..Default::default()
+    };
+    let described = api.transactions.clone().describe_producers(request).await.unwrap().into_inner();
+    described.partitions[0].producers[0].coordinator_epoch
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marker_that_a_partition_has_missed_does_not_end_the_next_transaction_after_a_restart() {
+    let (mut dev, api) = start().await;
+    api.create_topic("other", 1, &[]).await;
+    let mut producer = Producer::open(&api, false, 60_000).await;
+    producer.skip_partition(false).await;
+    producer.write("one").await;
+    let missed = last_marker(&api, "other").await;
+    dev.kill();
+    dev.restart();
+    producer.reconnect(&dev).await;
+    producer.write("two").await;
+    send_late_marker(&Api::connect(&dev).await, producer.who, missed).await;
+    assert_eq!(producer.end(true).await, 0);
+    await_committed(&dev, "t", "one\ntwo\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_does_not_pass_a_refused_one_where_its_producer_is_unknown() {
+    let (dev, api) = start().await;
+    let mut producer = Producer::open(&api, false, 60_000).await;
+    producer.sequence = 40;
+    assert_eq!(producer.send("one").await, [INVALID_TXN_STATE]);
+    producer.add("t").await;
+    producer.sequence = 41;
+    assert_eq!(producer.send("two").await, [OUT_OF_ORDER_SEQUENCE]);
+    producer.sequence = 40;
+    producer.write("one").await;
+    producer.write("two").await;
+    assert_eq!(producer.end(true).await, 0);
+    await_committed(&dev, "t", "one\ntwo\n");
+}
+
+/// Starts one process of each kind, with the topics `t` and `other`. They may be frozen for some seconds.
+async fn start_apart() -> (Cluster, Api) {
+    let cluster = Cluster::start_with(Setup {
+        controllers: 1,
+        brokers: 1,
+        coordinators: 1,
+        controller_flags: vec!["--offsets-topic-partitions", "1", "--transactions-topic-partitions", "1"],
+        broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
+        ..Setup::default()
+    });
+    let api = cluster.api(1).await;
+    api.create_topic("t", 1, &[]).await;
+    api.create_topic("other", 1, &[]).await;
+    (cluster, api)
+}
+
+/// Time for a process to do what it would do with a request.
+const PAUSE: Duration = Duration::from_millis(500);
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_end_of_a_transaction_is_dropped_if_its_client_has_left() {
+    let (mut cluster, api) = start_apart().await;
+    let coordinator = cluster.coordinator_ids()[0];
+    let mut producer = Producer::open(&api, false, 60_000).await;
+    // The request waits in the broker's socket, or for the coordinator's first answer.
+    for freezes_broker in [true, false] {
+        producer.write("one").await;
+        let mut leaving = connect(&api).await;
+        let frozen = if freezes_broker { cluster.broker(1) } else { cluster.coordinator(coordinator) };
+        frozen.freeze();
+        leaving.send::<EndTxnRequest>(4, &kafka::end_request(producer.who, false)).await.unwrap();
+        tokio::time::sleep(PAUSE).await;
+        drop(leaving);
+        tokio::time::sleep(PAUSE).await;
+        frozen.thaw();
+        tokio::time::sleep(PAUSE).await;
+        assert_eq!(producer.end(true).await, 0, "the abort has not happened");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_batch_is_refused_if_a_marker_arrives_while_the_coordinator_is_asked() {
+    let (mut cluster, api) = start_apart().await;
+    let coordinator = cluster.coordinator_ids()[0];
+    let mut producer = Producer::open(&api, false, 60_000).await;
+    producer.skip_partition(false).await;
+    producer.add("t").await;
+    let number = last_marker(&api, "other").await;
+    cluster.coordinator(coordinator).freeze();
+    let request = producer.next_batch("one");
+    producer.kafka.send(9, &request).await.unwrap();
+    tokio::time::sleep(PAUSE).await;
+    send_late_marker(&api, producer.who, number).await;
+    cluster.coordinator(coordinator).thaw();
+    assert_eq!(codes(&producer.kafka.receive::<ProduceRequest>(9).await.unwrap()), [NOT_ENOUGH_REPLICAS]);
+    producer.write("one").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_operator_cannot_contradict_what_is_known_of_one_partition_in_a_shared_epoch() {
+    let (mut dev, api) = start().await;
+    api.create_topic("other", 1, &[]).await;
+    let mut producer = Producer::open(&api, false, 600_000).await;
+    producer.skip_partition(false).await;
+    producer.write("one").await;
+    lose_controller(&mut dev, None);
+    eventually("the other topic is restored", || {
+        (dev.cli(&["cluster", "set-aside", "restore", "other"]).run().code == 0).then_some(())
+    });
+    producer.reconnect(&dev).await;
+    assert_eq!(producer.end(true).await, 0);
+    producer.skip_partition(false).await;
+    dev.cli(&["cluster", "set-aside", "restore", "t"]).run().ok();
+    let (id, epoch) = (producer.who.1.to_string(), producer.who.2.to_string());
+    let abort =
+        ["transaction", "resolve", "--producer-id", &id, "--producer-epoch", &epoch, "--outcome", "abort"];
+    assert_ne!(dev.cli(&abort).run().code, 0);
     await_committed(&dev, "t", "one\n");
 }

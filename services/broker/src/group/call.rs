@@ -66,21 +66,22 @@ pub async fn commit(
     }
 }
 
-/// Commits offsets as a part of a transaction that the group's shard has joined. `last_marker` is from the join,
+/// Commits offsets as a part of a transaction that the group's shard has joined. `joined` is the answer to that,
 /// if the transaction may end without a new epoch.
 pub async fn commit_in_transaction(
     groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     transaction: &Transaction,
-    last_marker: Option<i32>,
+    joined: Option<&internal::JoinTransactionReply>,
     request: v1::CommitOffsetsRequest,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let call = Call::CommitTransactionOffsets(internal::CommitTransactionOffsets {
         producer_id: transaction.producer_id.get(),
         producer_epoch: transaction.producer_epoch.get().into(),
         commit: Some(request),
-        last_marker,
+        last_marker: joined.map(|joined| joined.last_marker),
+        began_after: joined.and_then(|joined| joined.began_after),
     });
     match ask(&groups.coordinators, caller, Subject::Group(group), call, Repeat::Safe).await? {
         (Reply::CommitTransactionOffsets(answer), _) => Ok(answer),

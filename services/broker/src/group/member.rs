@@ -11,6 +11,7 @@ use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::{GroupId, MemberEpoch};
+use thalweg_proto::internal::v1::JoinTransactionReply;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
@@ -81,14 +82,14 @@ pub enum CommitKind<'a> {
 }
 
 impl CommitKind<'_> {
-    /// Prepares the commits of a call, after the call was checked. In a shared epoch, returns the number of the
-    /// producer's last marker.
+    /// Prepares the commits of a call, after the call was checked. In a shared epoch, returns the
+    /// coordinator's answer to the join.
     pub(super) async fn begin(
         self,
         groups: &Groups,
         caller: &Caller,
         group: &GroupId,
-    ) -> Result<Option<i32>, ApiError> {
+    ) -> Result<Option<JoinTransactionReply>, ApiError> {
         let (CommitKind::InTransaction(transaction) | CommitKind::InSharedEpoch { transaction, .. }) = self
         else {
             return Ok(None);
@@ -101,7 +102,7 @@ impl CommitKind<'_> {
         let (transactions, shard) = (&groups.transactions, [(shard.topic.as_str(), shard.partition.get())]);
         match self {
             CommitKind::InSharedEpoch { only_verifies, .. } => Ok(Some(
-                join_in_shared_epoch(transactions, caller, transaction, shard, only_verifies).await?.1,
+                join_in_shared_epoch(transactions, caller, transaction, &shard, only_verifies).await?,
             )),
             _ => join(transactions, caller, transaction, shard).await.map(|_| None),
         }
@@ -112,13 +113,13 @@ impl CommitKind<'_> {
         groups: &Groups,
         caller: &Caller,
         group: &GroupId,
-        last_marker: Option<i32>,
+        joined: Option<&JoinTransactionReply>,
         request: v1::CommitOffsetsRequest,
     ) -> Result<v1::CommitOffsetsResponse, ApiError> {
         match self {
             CommitKind::AtOnce => call::commit(groups, caller, group, request).await,
             CommitKind::InTransaction(transaction) | CommitKind::InSharedEpoch { transaction, .. } => {
-                call::commit_in_transaction(groups, caller, group, transaction, last_marker, request).await
+                call::commit_in_transaction(groups, caller, group, transaction, joined, request).await
             }
         }
     }
@@ -153,8 +154,8 @@ pub async fn commit(
     let is_single = request.offsets.len() == 1;
     request.cursor.clear();
     let mut charge = answer_budget::charge_commit_results(&groups.answers, request.offsets.len());
-    let last_marker = kind.begin(groups, caller, &group).await?;
-    let answer = kind.commit(groups, caller, &group, last_marker, request).await?;
+    let joined = kind.begin(groups, caller, &group).await?;
+    let answer = kind.commit(groups, caller, &group, joined.as_ref(), request).await?;
     charge.grow(answer.encoded_len());
     match answer.results.as_slice() {
         [only] if is_single => match &only.error {
@@ -197,7 +198,7 @@ async fn commit_cursor(
         results.push(v1::CommitResult { topic: topic.to_string(), partition, error: None });
         offsets.push((results.len() - 1, state.to_commit(topic.as_str(), *at)));
     }
-    let last_marker = if offsets.is_empty() { None } else { kind.begin(groups, caller, &group).await? };
+    let joined = if offsets.is_empty() { None } else { kind.begin(groups, caller, &group).await? };
     for part in offsets.chunks(check::MAX_PARTITIONS) {
         let request = v1::CommitOffsetsRequest {
             group_id: request.group_id.clone(),
@@ -209,7 +210,7 @@ async fn commit_cursor(
             commit_number: cursor.number.map(|number| number.number),
             ..Default::default()
         };
-        let answer = kind.commit(groups, caller, &group, last_marker, request).await?;
+        let answer = kind.commit(groups, caller, &group, joined.as_ref(), request).await?;
         for ((at, _), result) in part.iter().zip(answer.results) {
             results[*at].error = result.error;
         }

@@ -4,7 +4,7 @@ use super::fence::{Writer, refuse_internal};
 use super::request::Acks;
 use super::{Appender, Writes, is_unconfirmed};
 use crate::caller::Caller;
-use crate::transaction::join::{Transaction, join_in_shared_epoch};
+use crate::transaction::join::{Transaction, join_in_shared_epoch, write_markers};
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::BatchHeader;
@@ -12,7 +12,7 @@ use thalweg_core::transaction::{TransactionalBatch, TransactionalWrite};
 use thalweg_partition::append::{SharedEpochRules, Write};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
-use thalweg_partition::transaction::must_join;
+use thalweg_partition::transaction::must_confirm;
 use thalweg_proto::ApiError;
 
 /// Adds partitions to a transaction: all or none. Returns for each why it cannot be added.
@@ -32,8 +32,7 @@ pub async fn add_partitions(
     };
     let checked = Vec::from_iter(partitions.iter().map(check));
     if !partitions.is_empty() && checked.iter().all(Result::is_ok) {
-        join_in_shared_epoch(&writes.transactions, caller, transaction, partitions.iter().copied(), false)
-            .await?;
+        join_in_shared_epoch(&writes.transactions, caller, transaction, partitions, false).await?;
     }
     Ok(checked)
 }
@@ -58,7 +57,7 @@ pub async fn append(
         let header = BatchHeader::parse(&batch.bytes).map_err(|error| errors::of_batch(&error, "records"))?;
         let own = Transaction::named(write.id, header.producer_id.get(), header.producer_epoch.get().into())?;
         let joins =
-            must_join(&partition, own.producer_id, own.producer_epoch) || is_unconfirmed(writes, &own);
+            must_confirm(&partition, own.producer_id, own.producer_epoch) || is_unconfirmed(writes, &own);
         if !header.attributes.is_transactional() || *transaction.get_or_insert_with(|| own.clone()) != own {
             return Err(ApiError::invalid(
                 "records",
@@ -78,22 +77,37 @@ pub async fn append(
         _ => None,
     };
     let markers_before = Vec::from_iter(admitted.iter().map(last_marker));
-    // The markers in this value are synced together with the batches.
-    let joined = match transaction.filter(|_| !joining.is_empty()) {
+    let joined = match transaction.as_ref().filter(|_| !joining.is_empty()) {
         Some(of) => {
-            Some(join_in_shared_epoch(&writes.transactions, caller, &of, joining, write.only_verifies).await)
+            let joined =
+                join_in_shared_epoch(&writes.transactions, caller, of, &joining, write.only_verifies);
+            Some(joined.await.map(|joined| (of, joined)))
         }
         None => None,
     };
     let mut appender = Appender::new(Writer::Client(caller.access.clone()));
-    let append = |((batch, admitted), before): ((TransactionalBatch<'_>, Result<_, ApiError>), _)| {
+    let mut append = async |batch: TransactionalBatch<'_>, admitted: Result<_, ApiError>, before| {
         let is_overtaken = last_marker(&admitted) != before;
         let (partition, joins): (Arc<Partition>, bool) = admitted?;
         let joined = joined.as_ref().filter(|_| joins).map(|joined| joined.as_ref().map_err(ApiError::clone));
-        let confirmed_after = joined.transpose()?.map(|(_, number)| *number).filter(|_| !is_overtaken);
-        appender.shared_epoch =
-            Some(SharedEpochRules { confirmed_after, may_start_anywhere: batch.may_start_anywhere });
+        let joined = joined.transpose()?.filter(|_| !is_overtaken);
+        // They are synced together with the batch.
+        let _markers = match joined {
+            Some((of, joined)) => {
+                write_markers(&writes.transactions, of, joined, &[(batch.topic, batch.partition)]).await?
+            }
+            None => Vec::new(),
+        };
+        appender.shared_epoch = Some(SharedEpochRules {
+            confirmed_after: joined.map(|(_, joined)| joined.last_marker),
+            began_after: joined.and_then(|(_, joined)| joined.began_after),
+            may_start_anywhere: batch.may_start_anywhere,
+        });
         appender.write(writes, &partition, batch.bytes, Acks::All, writes.engine.clock.now(), "records")
     };
-    write.batches.into_iter().zip(admitted).zip(markers_before).map(append).collect()
+    let mut results = Vec::with_capacity(admitted.len());
+    for ((batch, admitted), before) in write.batches.into_iter().zip(admitted).zip(markers_before) {
+        results.push(append(batch, admitted, before).await);
+    }
+    results
 }

@@ -5,8 +5,9 @@ use super::{call, check, markers, shards};
 use crate::caller::Caller;
 use crate::transaction::Transactions;
 use std::collections::BTreeMap;
+use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::transaction::TransactionalId;
+use thalweg_core::transaction::{EndMarker, TransactionalId};
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_partition::append::Write;
 use thalweg_partition::transaction::MarkerHold;
@@ -49,20 +50,22 @@ pub async fn join(
     transaction: &Transaction,
     partitions: impl IntoIterator<Item = (&str, i32)>,
 ) -> Result<EarlyMarkers, ApiError> {
-    Ok(ask(transactions, caller, transaction, partitions, false).await?.0)
+    let partitions = Vec::from_iter(partitions);
+    let joined = ask(transactions, caller, transaction, &partitions, false).await?;
+    write_markers(transactions, transaction, &joined, &partitions).await
 }
 
-/// Like [`join`], for a transaction that may end without a new epoch. Also returns a number that only its own and
-/// later markers exceed. With `only_verifies`, the producer must have added the partitions.
+/// Like [`join`], for a transaction that may end without a new epoch. Before records are appended, pass the answer
+/// to [`write_markers`]. With `only_verifies`, the producer must have added the partitions.
 ///
 /// Errors: as `join`, and `INVALID_TRANSACTION_STATE`, `INCOMPATIBLE_FEATURE_LEVEL`.
 pub async fn join_in_shared_epoch(
     transactions: &Transactions,
     caller: &Caller,
     transaction: &Transaction,
-    partitions: impl IntoIterator<Item = (&str, i32)>,
+    partitions: &[(&str, i32)],
     only_verifies: bool,
-) -> Result<(EarlyMarkers, i32), ApiError> {
+) -> Result<internal::JoinTransactionReply, ApiError> {
     shards::check_level(transactions, SECURE_KAFKA_LEVEL)?;
     ask(transactions, caller, transaction, partitions, only_verifies).await
 }
@@ -71,14 +74,13 @@ async fn ask(
     transactions: &Transactions,
     caller: &Caller,
     transaction: &Transaction,
-    partitions: impl IntoIterator<Item = (&str, i32)>,
+    partitions: &[(&str, i32)],
     only_verifies: bool,
-) -> Result<(EarlyMarkers, i32), ApiError> {
+) -> Result<internal::JoinTransactionReply, ApiError> {
     let image = transactions.engine.metadata.snapshot();
     let metadata_version = image.version().get();
-    let partitions: Vec<(&str, i32)> = partitions.into_iter().collect();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in &partitions {
+    for (topic, partition) in partitions {
         topics.entry(topic).or_default().push(*partition);
     }
     let topic = |(topic, partitions): (&str, Vec<i32>)| {
@@ -98,28 +100,44 @@ async fn ask(
         only_verifies,
     };
     drop(image);
-    let mut written = Vec::new();
-    let internal::JoinTransactionReply { previous, last_marker } =
-        call::join(transactions, caller, &transaction.id, request).await?;
+    let joined = call::join(transactions, caller, &transaction.id, request).await?;
     if transactions.access.is_on() {
         transactions.producers.confirm(transaction);
     }
-    if let Some(previous) = previous {
-        for (index, (topic, partition)) in partitions.into_iter().enumerate() {
-            if index % MARKERS_A_TURN == MARKERS_A_TURN - 1 {
-                tokio::task::yield_now().await;
-            }
+    Ok(joined)
+}
+
+/// Appends the markers that must come before the transaction's first batch in these partitions.
+pub async fn write_markers(
+    transactions: &Transactions,
+    transaction: &Transaction,
+    joined: &internal::JoinTransactionReply,
+    partitions: &[(&str, i32)],
+) -> Result<EarlyMarkers, ApiError> {
+    let mut written = Vec::new();
+    let with_records = partitions.iter().filter(|(topic, _)| *topic != OFFSETS_TOPIC);
+    for (index, &(topic, partition)) in with_records.enumerate() {
+        if let Some(previous) = &joined.previous {
             // The coordinator writes this marker too. If it cannot be written here, the partition refuses the
             // records.
-            match markers::write_early(transactions, topic, partition, &previous) {
+            match markers::write_early(transactions, topic, partition, previous) {
                 Ok(write) => written.push(write),
                 Err(error) => {
                     tracing::debug!(%topic, partition, %error, "the previous transaction's end could not be written");
                 }
             }
+        } else if joined.began_after.is_some() {
+            let Transaction { producer_id, producer_epoch, .. } = *transaction;
+            let marker = EndMarker::before_transaction(producer_id, producer_epoch, joined.last_marker);
+            written.push(markers::write_before_transaction(transactions, topic, partition, &marker)?);
+        } else {
+            break;
+        }
+        if index % MARKERS_A_TURN == MARKERS_A_TURN - 1 {
+            tokio::task::yield_now().await;
         }
     }
-    Ok((written, last_marker))
+    Ok(written)
 }
 
 /// Whether a partition may have refused a batch because the transaction has ended.

@@ -115,6 +115,16 @@ pub fn write_early(
     Ok((write, hold))
 }
 
+/// Like [`write_early`], for an [`EndMarker::before_transaction`].
+pub fn write_before_transaction(
+    transactions: &Transactions,
+    topic: &str,
+    partition: i32,
+    marker: &EndMarker,
+) -> Result<(Write, MarkerHold), ApiError> {
+    append(transactions, topic, partition, marker, append_marker_before_records)
+}
+
 fn count_marker(transactions: &Transactions, outcome: Outcome, write: &Write) {
     let count = if outcome == Outcome::Commit {
         &transactions.marker_counts.commit
@@ -127,8 +137,8 @@ fn count_marker(transactions: &Transactions, outcome: Outcome, write: &Write) {
 fn parse(marker: &internal::TransactionMarker) -> Result<EndMarker, ApiError> {
     let (producer_id, producer_epoch) = check::producer(marker.producer_id, marker.producer_epoch)?;
     let outcome = if marker.commit { Outcome::Commit } else { Outcome::Abort };
-    let internal::TransactionMarker { coordinator_epoch, keeps_epoch, .. } = *marker;
-    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch, keeps_epoch })
+    let internal::TransactionMarker { coordinator_epoch, keeps_epoch, began_after, .. } = *marker;
+    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch, keeps_epoch, began_after })
 }
 
 /// Appends a marker with `how`, if this broker leads the partition.

@@ -9,7 +9,7 @@ use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
-use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity};
+use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity, UNKNOWN_MARKER};
 use thalweg_core::{Offset, TopicPartition};
 use thalweg_partition::transaction::{append_missing_marker, end_open};
 use thalweg_proto::ApiError;
@@ -24,7 +24,9 @@ pub(super) struct Open {
     pub who: ProducerIdentity,
     pub at: TopicPartition,
     /// The coordinator epoch of the producer's last marker in the partition.
-    pub last_marker: i32,
+    last_marker: i32,
+    /// The number of the producer's last marker before the transaction, or [`UNKNOWN_MARKER`].
+    pub began_after: i32,
     /// The first offset of its records. `None` if it has offsets of groups there.
     first_offset: Option<Offset>,
 }
@@ -45,7 +47,9 @@ pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<O
             open.extend(log.open_transactions().into_iter().filter_map(|producer| {
                 let who = ProducerIdentity { id: producer.producer_id, epoch: producer.producer_epoch };
                 let first_offset = Some(producer.current_txn_first_offset?);
-                Some(Open { who, at: at.clone(), last_marker: producer.coordinator_epoch, first_offset })
+                let last_marker = producer.coordinator_epoch;
+                let began_after = if producer.may_lack_marker { UNKNOWN_MARKER } else { last_marker };
+                Some(Open { who, at: at.clone(), last_marker, began_after, first_offset })
             }));
         }
     }
@@ -60,14 +64,17 @@ pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<O
             let (id, epoch) =
                 check::producer(marker.producer_id, marker.producer_epoch.saturating_sub(1)).ok()?;
             let who = ProducerIdentity { id, epoch };
-            Some(Open { who, at: at.clone(), last_marker: marker.coordinator_epoch, first_offset: None })
+            let last_marker = marker.coordinator_epoch;
+            let began_after = marker.began_after.unwrap_or(UNKNOWN_MARKER);
+            Some(Open { who, at: at.clone(), last_marker, began_after, first_offset: None })
         }));
     }
     (open, failed)
 }
 
 /// What the coordinators know of at most [`MAX_ASKED`] transactions, one entry for each. Also returns an error if
-/// some shards did not answer. Each transaction comes with its partition and its last marker there. Without an error, nobody knows the transactions that have no entry.
+/// some shards did not answer. Each transaction comes with its partition and its [`Open::began_after`]. Without an
+/// error, nobody knows the transactions that have no entry.
 pub(super) async fn ask<'a>(
     transactions: &Transactions,
     caller: &Caller,
@@ -102,8 +109,8 @@ pub(super) async fn end(
     outcome: Outcome,
     number: Option<i32>,
 ) -> Result<(), ApiError> {
-    let Open { who, ref at, last_marker, first_offset } = *open;
-    let (coordinator_epoch, keeps_epoch) = (number.unwrap_or(last_marker), number.is_some());
+    let Open { who, ref at, last_marker, first_offset, .. } = *open;
+    let (coordinator_epoch, keeps_epoch) = (number.unwrap_or(last_marker).max(last_marker), number.is_some());
     let Some(first_offset) = first_offset else {
         let marker = internal::TransactionMarker {
             producer_id: who.id.get(),
@@ -112,12 +119,19 @@ pub(super) async fn end(
             coordinator_epoch,
             topics: Vec::new(),
             keeps_epoch,
+            began_after: None,
         };
         let mut results = call::end_offset_transactions(transactions, caller, at, vec![marker]).await?;
         return results.pop().unwrap_or_else(|| Err(unexpected_reply()));
     };
-    let kept =
-        EndMarker { producer_id: who.id, producer_epoch: who.epoch, outcome, coordinator_epoch, keeps_epoch };
+    let kept = EndMarker {
+        producer_id: who.id,
+        producer_epoch: who.epoch,
+        outcome,
+        coordinator_epoch,
+        keeps_epoch,
+        began_after: None,
+    };
     let at = (at.topic.as_str(), at.partition.get());
     let ended = partition::end(transactions, at, caller.until(), |partition, role, now| match keeps_epoch {
         true => append_missing_marker(partition, role, &kept, first_offset, now),

@@ -60,7 +60,7 @@ async fn settle(transactions: &Transactions, open: &[&Open], are_all: bool) {
     let mut unknown: BTreeMap<ProducerIdentity, Vec<&TopicPartition>> = BTreeMap::new();
     let mut unanswered = BTreeSet::new();
     for part in open.chunks(MAX_ASKED) {
-        let asked = part.iter().map(|open| (open.who, &open.at, open.last_marker)).collect::<Vec<_>>();
+        let asked = part.iter().map(|open| (open.who, &open.at, open.began_after)).collect::<Vec<_>>();
         let (known, failed) = open::ask(transactions, &step(), asked.into_iter()).await;
         let mut steps = Vec::new();
         for (open, found) in part.iter().zip(known) {

@@ -5,7 +5,7 @@ use crate::caller::Caller;
 use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::transaction::{Outcome, ProducerIdentity};
+use thalweg_core::transaction::{Outcome, ProducerIdentity, UNKNOWN_MARKER};
 use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicPartition};
 use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::internal::v1::FoundOutcome;
@@ -22,7 +22,7 @@ pub async fn everywhere(
     let (who, outcome) = parse(request)?;
     if let Some(shard) = shards::all(transactions).into_iter().next() {
         let nowhere = TopicPartition::new(shard.topic, PartitionId(-1));
-        check_unknown(transactions, caller, vec![(who, &nowhere, -1)], outcome).await?;
+        check_unknown(transactions, caller, vec![(who, &nowhere, UNKNOWN_MARKER)], outcome).await?;
     }
     let is_other = |id: &BrokerId| *id != transactions.config.node_id;
     let image = transactions.engine.metadata.snapshot();
@@ -65,7 +65,7 @@ pub async fn here(
         check_unknown(
             transactions,
             caller,
-            some.iter().map(|open| (who, &open.at, open.last_marker)).collect(),
+            some.iter().map(|open| (who, &open.at, open.began_after)).collect(),
             outcome,
         )
         .await?;

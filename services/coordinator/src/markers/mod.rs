@@ -67,5 +67,6 @@ pub fn to_message(marker: &EndMarker) -> internal::TransactionMarker {
         coordinator_epoch: marker.coordinator_epoch,
         topics: Vec::new(),
         keeps_epoch: marker.keeps_epoch,
+        began_after: marker.began_after,
     }
 }

@@ -178,7 +178,7 @@ impl Shard {
                 let change = group.commit(by, &name, topic, partition, offset)?;
                 (change, !group.offsets.contains_key(&key))
             }
-            Some(Transaction { producer_id, producer_epoch, last_marker }) => {
+            Some(Transaction { producer_id, producer_epoch, last_marker, .. }) => {
                 let pending =
                     PendingOffset { producer_id, producer_epoch, last_marker, offset, is_superseded: false };
                 let change = group.commit_in_transaction(by, &name, topic, partition, pending)?;

@@ -15,7 +15,7 @@ use super::topics::ImageTopics;
 use super::wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thalweg_core::group::{GroupId, TransactionEnd};
+use thalweg_core::group::{GroupId, PendingOffset, TransactionEnd};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::transaction::EndMarker;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
@@ -36,6 +36,8 @@ pub(super) struct Transaction {
     pub(super) producer_epoch: ProducerEpoch,
     /// Set if the transaction may end without a new epoch. Its marker then has a higher number than this.
     pub(super) last_marker: Option<i32>,
+    /// The number of the marker before the transaction, if that had the same epoch.
+    pub(super) began_after: Option<i32>,
 }
 
 /// What a shard knows of the producers that commit offsets in transactions.
@@ -87,7 +89,7 @@ impl Transactions {
     ///
     /// Errors: `PRODUCER_FENCED`; `INVALID_TRANSACTION_STATE` if the producer has kept its epoch.
     pub(super) fn check(&self, transaction: Transaction) -> Result<(), Refusal> {
-        let Transaction { producer_id, producer_epoch, last_marker } = transaction;
+        let Transaction { producer_id, producer_epoch, last_marker, .. } = transaction;
         match self.ended.get(&producer_id) {
             Some(end) if producer_epoch < end.marker.producer_epoch => {
                 let message = format!(
@@ -112,14 +114,49 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
-        let internal::CommitTransactionOffsets { producer_id, producer_epoch, commit, last_marker } = request;
-        match wire::producer(producer_id, producer_epoch) {
-            Ok((producer_id, producer_epoch)) => {
-                let transaction = Transaction { producer_id, producer_epoch, last_marker };
+        let internal::CommitTransactionOffsets {
+            producer_id,
+            producer_epoch,
+            commit,
+            last_marker,
+            began_after,
+        } = request;
+        let checked =
+            wire::producer(producer_id, producer_epoch).and_then(|(producer_id, producer_epoch)| {
+                self.refuse_after_lost_marker(Transaction {
+                    producer_id,
+                    producer_epoch,
+                    last_marker,
+                    began_after,
+                })
+            });
+        match checked {
+            Ok(transaction) => {
                 self.commit_offsets(call, commit.unwrap_or_default(), Some(transaction), topics, now, out);
             }
             Err(refusal) => out.replies.push((call, Err(refusal))),
         }
+    }
+
+    /// The producer's pending offsets in all groups, unless they are superseded.
+    fn open_offsets(&self, id: ProducerId) -> impl Iterator<Item = &PendingOffset> {
+        let groups = self.transactions.groups.get(&id).into_iter().flatten();
+        groups.flat_map(move |group| self.group(group).pending.open_of(id))
+    }
+
+    /// Errors: `CONCURRENT_TRANSACTIONS` while offsets of an earlier transaction of the same epoch are pending.
+    fn refuse_after_lost_marker(&self, transaction: Transaction) -> Result<Transaction, Refusal> {
+        let Transaction { producer_id, producer_epoch, began_after, .. } = transaction;
+        let is_earlier = |pending: &PendingOffset| {
+            pending.producer_epoch == producer_epoch
+                && pending.last_marker.is_some()
+                && pending.last_marker < began_after
+        };
+        if began_after.is_some() && self.open_offsets(producer_id).any(is_earlier) {
+            let message = "the producer's previous transaction is still being completed";
+            return Err(Refusal::new(ErrorCode::ConcurrentTransactions, message));
+        }
+        Ok(transaction)
     }
 
     pub(super) fn end_offset_transactions(
@@ -148,20 +185,21 @@ impl Shard {
 
     /// Answers with the marker that would abort each transaction with pending offsets.
     pub(super) fn list_offset_transactions(&self, call: CallId, out: &mut Output) {
-        let of_producer = |(id, groups): (&ProducerId, &BTreeSet<GroupId>)| {
-            let epochs: BTreeSet<_> =
-                groups.iter().flat_map(|group| self.group(group).pending.open_epochs(*id)).collect();
+        let of_producer = |id: &ProducerId| {
+            let open = self.open_offsets(*id).map(|pending| (pending.producer_epoch, pending.last_marker));
+            let epochs = BTreeMap::from_iter(open);
             let coordinator_epoch =
                 self.transactions.ended.get(id).map_or(0, |end| end.marker.coordinator_epoch);
             let producer_id = id.get();
-            epochs.into_iter().map(move |epoch| internal::TransactionMarker {
+            epochs.into_iter().map(move |(epoch, began_after)| internal::TransactionMarker {
                 producer_id,
                 producer_epoch: i32::from(epoch.get()) + 1,
                 coordinator_epoch,
+                began_after,
                 ..Default::default()
             })
         };
-        let markers = self.transactions.groups.iter().flat_map(of_producer).take(MAX_MARKERS).collect();
+        let markers = self.transactions.groups.keys().flat_map(of_producer).take(MAX_MARKERS).collect();
         out.replies.push((
             call,
             Ok(Reply::ListOffsetTransactions(internal::ListOffsetTransactionsReply { markers })),

@@ -66,8 +66,8 @@ pub(super) fn producer(id: i64, epoch: i32) -> Result<(ProducerId, ProducerEpoch
 pub(super) fn end_marker(marker: &internal::TransactionMarker) -> Result<EndMarker, Refusal> {
     let (producer_id, producer_epoch) = producer(marker.producer_id, marker.producer_epoch)?;
     let outcome = if marker.commit { Outcome::Commit } else { Outcome::Abort };
-    let internal::TransactionMarker { coordinator_epoch, keeps_epoch, .. } = *marker;
-    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch, keeps_epoch })
+    let internal::TransactionMarker { coordinator_epoch, keeps_epoch, began_after, .. } = *marker;
+    Ok(EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch, keeps_epoch, began_after })
 }
 
 /// Parses a heartbeat. Also returns how long it may be held.

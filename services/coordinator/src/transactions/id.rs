@@ -9,6 +9,7 @@ use crate::shard::{CallId, Now, WriteId};
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::Refusal;
+use thalweg_core::metadata::features::MARKER_HISTORY_LEVEL;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
@@ -36,7 +37,7 @@ impl TransactionShard {
         if let IdCall::Join(join) = &call
             && let Some(previous) = self.join_without_write(id, join, now)
         {
-            let reply = internal::JoinTransactionReply { previous, last_marker: self.last_marker(id) };
+            let reply = internal::JoinTransactionReply { previous, ..self.joined(id) };
             return self.reply(id, call_id, Ok(Reply::JoinTransaction(reply)), now);
         }
         if let IdCall::End(end) = &call {
@@ -71,17 +72,21 @@ impl TransactionShard {
         }
         match answer {
             Answer::Producer(identity) => {
-                let reply = reply(&call, identity, self.last_marker(id));
+                let reply = reply(&call, identity, self.joined(id));
                 self.reply(id, call_id, Ok(reply), now);
             }
             Answer::WhenComplete => self.hold(id, call_id, call, now),
         }
     }
 
-    /// The highest coordinator epoch that a marker of this id can have so far.
-    fn last_marker(&self, id: &TransactionalId) -> i32 {
+    /// The answer to a join: which markers have come before the id's open transaction.
+    fn joined(&self, id: &TransactionalId) -> internal::JoinTransactionReply {
         let state = self.ids.get(id).and_then(|entry| entry.state.as_ref());
-        state.map_or(self.lease.get(), |state| state.last_marker(self.lease))
+        internal::JoinTransactionReply {
+            previous: None,
+            last_marker: state.map_or(self.lease.get(), |state| state.last_marker(self.lease)),
+            began_after: state.and_then(TransactionMetadata::began_after),
+        }
     }
 
     /// Opens the transaction that the previous owner of the shard may have begun without a write, in all
@@ -225,7 +230,10 @@ impl TransactionShard {
 
     /// Changes the state of an id. The change is written with the next write.
     pub(super) fn store(&mut self, id: &TransactionalId, next: TransactionMetadata, now: Now) {
-        let next = next.numbered(self.lease);
+        let mut next = next.numbered(self.lease);
+        if self.image.feature_level() >= MARKER_HISTORY_LEVEL || !next.markers.runs().is_empty() {
+            next = next.with_marker_history(self.ids.get(id).and_then(|entry| entry.state.as_ref()));
+        }
         let is_decided = next.state.decided().is_some();
         match next.state.decided() {
             None => {}
@@ -416,15 +424,13 @@ fn add(to: &mut TransactionPartitions, more: &TransactionPartitions) {
     }
 }
 
-fn reply(call: &IdCall, identity: ProducerIdentity, last_marker: i32) -> Reply {
+fn reply(call: &IdCall, identity: ProducerIdentity, joined: internal::JoinTransactionReply) -> Reply {
     let ProducerIdentity { id, epoch } = identity;
     let (producer_id, producer_epoch) = (id.get(), epoch.get().into());
     match call {
         IdCall::Init(_) => Reply::InitProducer(v1::InitProducerResponse { producer_id, producer_epoch }),
         IdCall::End(_) => Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }),
-        IdCall::Join(_) | IdCall::Verify(_) => {
-            Reply::JoinTransaction(internal::JoinTransactionReply { previous: None, last_marker })
-        }
+        IdCall::Join(_) | IdCall::Verify(_) => Reply::JoinTransaction(joined),
         IdCall::Abort | IdCall::Describe => Reply::AbortTransaction(v1::AbortTransactionResponse {}),
     }
 }

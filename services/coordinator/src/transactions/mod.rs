@@ -57,7 +57,7 @@ use thalweg_proto::internal::v1::group_reply::Reply;
 use trace::TracedStep;
 
 /// The maximum size of a record without the partitions, and of the batch around it, in bytes.
-const RECORD_SLACK: usize = 1536;
+const RECORD_SLACK: usize = 2048;
 /// The approximate size of a reply that waits for a write, in bytes.
 const WAITING_REPLY_BYTES: usize = 256;
 /// By how much the epoch of a lease is raised if a partition knows a newer one. More than the number of

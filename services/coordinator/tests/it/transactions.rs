@@ -16,6 +16,7 @@ fn add(group: &str, offset: i64) -> Call {
         producer_epoch: 0,
         commit: Some(commit),
         last_marker: None,
+        began_after: None,
     })
 }
 
@@ -28,6 +29,7 @@ fn end(shard: i32) -> Call {
         coordinator_epoch: 1,
         topics: Vec::new(),
         keeps_epoch: false,
+        began_after: None,
     };
     Call::EndOffsetTransactions(internal::EndOffsetTransactions { shard, markers: vec![marker] })
 }
@@ -58,6 +60,7 @@ async fn offsets_of_a_transaction_survive_a_failover_and_readers_wait_for_them()
         producer_epoch: 0,
         commit: None,
         last_marker: None,
+        began_after: None,
     };
     assert_eq!(peer.ask(Call::CommitTransactionOffsets(without)).await, Err(ErrorCode::InvalidRequest));
     first.stop().await.unwrap();

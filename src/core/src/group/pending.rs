@@ -41,7 +41,9 @@ impl PendingOffset {
             Some(number) => distance == 0 && self.last_marker.is_some_and(|last| number > last),
             None => distance == 1,
         };
-        is_own || (distance > 0 && (self.is_superseded || planted(Bug::NextMarkerDecides)))
+        let is_for_later = self.last_marker.is_some_and(|last| marker.is_for_later_than(last));
+        (is_own && (self.is_superseded || !is_for_later))
+            || (distance > 0 && (self.is_superseded || planted(Bug::NextMarkerDecides)))
     }
 }
 
@@ -95,10 +97,10 @@ impl PendingOffsets {
         self.producers.keys().copied()
     }
 
-    /// The producer's epoch for each of its pending offsets that is not superseded.
-    pub fn open_epochs(&self, id: ProducerId) -> impl Iterator<Item = ProducerEpoch> {
+    /// The producer's pending offsets that are not superseded.
+    pub fn open_of(&self, id: ProducerId) -> impl Iterator<Item = &PendingOffset> {
         let pending = self.producers.get(&id).into_iter().flatten().filter_map(|at| self.get(at));
-        pending.filter(|pending| !pending.is_superseded).map(|pending| pending.producer_epoch)
+        pending.filter(|pending| !pending.is_superseded)
     }
 
     /// Whether the producer has a pending offset.

@@ -31,6 +31,8 @@ struct Stored {
     at: Timestamp,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keeps_epoch: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    began_after: Option<i32>,
 }
 
 /// Encodes the key and the value of a record. `None` deletes the record of the producer.
@@ -44,6 +46,7 @@ pub fn encode_transaction_end(id: ProducerId, end: Option<&TransactionEnd>) -> (
             coordinator_epoch: marker.coordinator_epoch,
             at: *at,
             keeps_epoch: marker.keeps_epoch,
+            began_after: marker.began_after,
         })
     });
     (key, value)
@@ -71,6 +74,7 @@ pub fn decode_transaction_end(
             outcome: if stored.committed { Outcome::Commit } else { Outcome::Abort },
             coordinator_epoch: stored.coordinator_epoch,
             keeps_epoch: stored.keeps_epoch,
+            began_after: stored.began_after,
         },
         at: stored.at,
     };
@@ -92,6 +96,7 @@ mod tests {
                 outcome,
                 coordinator_epoch: 3,
                 keeps_epoch: false,
+                began_after: None,
             };
             let end = TransactionEnd { marker, at: Timestamp(5) };
             let (key, value) = encode_transaction_end(producer_id, Some(&end));

@@ -50,6 +50,9 @@ pub const KAFKA_LEVEL: u16 = 9;
 /// that only Kafka has.
 pub const SECURE_KAFKA_LEVEL: u16 = 10;
 
+/// The first feature level at which each transaction of a shared epoch is known by the marker before it.
+pub const MARKER_HISTORY_LEVEL: u16 = 11;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -63,6 +66,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "producer ids belong to a principal; the right to operate; groups of identity providers as roles; names with spaces",
     "brokers can have a port for Kafka's protocol",
     "transactions over Kafka's protocol; passwords for SCRAM; rules with the operations that only Kafka has",
+    "transactions of Kafka's older protocol keep their own outcome if a marker is lost",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

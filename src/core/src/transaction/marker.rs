@@ -15,6 +15,9 @@ use bytes::Bytes;
 /// The size of a marker's batch, in bytes.
 pub const MARKER_BYTES: usize = 78;
 
+/// In a question to the coordinator, in place of the number of a producer's last marker: it is not known.
+pub const UNKNOWN_MARKER: i32 = -2;
+
 /// The version of the key and of the value. Later versions only add fields at the end.
 const VERSION: i16 = 0;
 /// The type in the key of an abort marker.
@@ -46,9 +49,38 @@ pub struct EndMarker {
     pub coordinator_epoch: i32,
     /// Whether the transaction had `producer_epoch` too. The batch does not store this.
     pub keeps_epoch: bool,
+    /// The number of the marker before the transaction, if it had the same epoch. The batch does not store this.
+    pub began_after: Option<i32>,
 }
 
 impl EndMarker {
+    /// A marker that ends nothing. It tells all replicas the number after which the next transaction begins.
+    pub fn before_transaction(
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        number: i32,
+    ) -> EndMarker {
+        EndMarker {
+            producer_id,
+            producer_epoch,
+            outcome: Outcome::Commit,
+            coordinator_epoch: number,
+            keeps_epoch: true,
+            began_after: Some(number),
+        }
+    }
+
+    /// Whether it is an [`EndMarker::before_transaction`].
+    pub fn ends_nothing(&self) -> bool {
+        self.keeps_epoch && self.began_after == Some(self.coordinator_epoch)
+    }
+
+    /// Whether the marker must leave a transaction open that began after the marker with this number. That
+    /// transaction is an earlier one, and has lost its own marker.
+    pub fn is_for_later_than(&self, last_marker: i32) -> bool {
+        Some(last_marker) < self.began_after
+    }
+
     /// The marker's number, if that is needed to tell it from other markers with its epoch.
     pub fn number(&self) -> Option<i32> {
         self.keeps_epoch.then_some(self.coordinator_epoch)
@@ -110,6 +142,7 @@ impl EndMarker {
             outcome,
             coordinator_epoch: i32::from_be_bytes(*coordinator_epoch),
             keeps_epoch: false,
+            began_after: None,
         })
     }
 }
@@ -153,6 +186,7 @@ mod tests {
             outcome,
             coordinator_epoch: 5,
             keeps_epoch: false,
+            began_after: None,
         }
     }
 

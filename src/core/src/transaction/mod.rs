@@ -13,6 +13,7 @@
 
 mod history;
 mod marker;
+mod marker_history;
 pub mod records;
 pub mod requests;
 mod shared_epoch;
@@ -23,7 +24,8 @@ mod write;
 
 pub use crate::group::TransactionalId;
 pub use history::History;
-pub use marker::{EndMarker, MARKER_BYTES, Outcome};
+pub use marker::{EndMarker, MARKER_BYTES, Outcome, UNKNOWN_MARKER};
+pub use marker_history::{MarkerHistory, MarkerRun};
 pub use records::TransactionRecord;
 pub use requests::{Answer, Decision, Init, Join};
 pub use shared_epoch::{InSharedEpoch, SharedEpoch};

@@ -7,6 +7,7 @@
 use super::TransactionalId;
 use super::history::History;
 use super::marker::Outcome;
+use super::marker_history::{MarkerHistory, MarkerRun};
 use super::shared_epoch::SharedEpoch;
 use super::state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
@@ -39,6 +40,9 @@ mod tag {
     pub(super) const RECREATED_TOPIC: usize = 1_005;
     /// Producer id, epoch, the two numbers of markers, and one byte that is 1 for a commit.
     pub(super) const SHARED_EPOCH: usize = 1_006;
+    /// For each run: producer id, epoch, the number of its last marker, and one byte: 0 for aborts, 1 for commits,
+    /// 2 if that is not known.
+    pub(super) const MARKER_HISTORY: usize = 1_007;
     /// A tag of each topic.
     pub(super) const TOPIC_ID: usize = 1_000;
 }
@@ -174,6 +178,14 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
         let fields = [&id[..], &epoch, &last_marker.to_be_bytes(), &same_after.to_be_bytes(), &is_commit];
         put(tag::SHARED_EPOCH, &fields.concat(), false);
     }
+    let mut markers = Vec::new();
+    for MarkerRun { who, last_marker, outcome } in metadata.markers.runs() {
+        markers.extend(who.id.get().to_be_bytes());
+        markers.extend(who.epoch.get().to_be_bytes());
+        markers.extend(last_marker.to_be_bytes());
+        markers.push(outcome.map_or(2, |outcome| u8::from(outcome == Outcome::Commit)));
+    }
+    put(tag::MARKER_HISTORY, &markers, markers.is_empty());
     put_varint(to, count);
     to.extend(tags);
 }
@@ -206,6 +218,7 @@ fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordError> {
         recreated: None,
         history: History::default(),
         shared: None,
+        markers: MarkerHistory::default(),
         topic_ids,
         timeout_ms,
         state,
@@ -308,6 +321,18 @@ fn decode_tags(bytes: &mut Reader<'_>, metadata: &mut TransactionMetadata) -> Re
                     same_after: i32::from_be_bytes(value.take()?),
                     outcome: if value.take()? == [1] { Outcome::Commit } else { Outcome::Abort },
                 });
+            }
+            tag::MARKER_HISTORY => {
+                let mut runs = Vec::new();
+                while !value.is_empty() {
+                    let id = ProducerId(i64::from_be_bytes(value.take()?));
+                    let who =
+                        ProducerIdentity { id, epoch: ProducerEpoch(i16::from_be_bytes(value.take()?)) };
+                    let (last_marker, [outcome]) = (i32::from_be_bytes(value.take()?), value.take()?);
+                    let outcome = [Outcome::Abort, Outcome::Commit].get(usize::from(outcome)).copied();
+                    runs.push(MarkerRun { who, last_marker, outcome });
+                }
+                metadata.markers = MarkerHistory::of(runs);
             }
             tag::RECREATED_TOPIC => metadata.recreated = TopicName::new(value.text_of(len)?).ok(),
             _ => {}

@@ -4,7 +4,7 @@
 //! coordinator's lease epoch and above all earlier numbers. It is stored in the place of the coordinator epoch, so
 //! each partition knows the number of its last marker, also after a restart.
 
-use super::marker::Outcome;
+use super::marker::{Outcome, UNKNOWN_MARKER};
 use super::state::{ProducerIdentity, TransactionMetadata, TransactionState};
 use crate::{LeaseEpoch, Timestamp};
 
@@ -45,6 +45,27 @@ impl TransactionMetadata {
     /// present owner.
     pub fn last_marker(&self, lease: LeaseEpoch) -> i32 {
         self.shared.map_or(lease.get(), |shared| shared.last_marker.max(lease.get()))
+    }
+
+    /// The number of the marker before the open transaction, if that had the same epoch. A partition must have a
+    /// marker with at least this number before the transaction's first batch.
+    pub fn began_after(&self) -> Option<i32> {
+        self.markers.last_of(self.producer).filter(|_| self.state == TransactionState::Ongoing)
+    }
+
+    /// In `Prepare*`: whether the decision has the newest numbered marker.
+    pub(super) fn has_numbered_decision(&self) -> bool {
+        self.shared.is_some_and(|shared| shared.who == self.producer || shared.who == self.last)
+    }
+
+    /// Adds the newest marker to the history, unless it is that of the state `before`.
+    #[must_use]
+    pub fn with_marker_history(mut self, before: Option<&TransactionMetadata>) -> TransactionMetadata {
+        let before = before.and_then(|before| before.shared);
+        if let Some(marker) = self.shared.filter(|marker| Some(*marker) != before) {
+            self.markers = self.markers.with(marker, before.is_none());
+        }
+        self
     }
 
     /// Whether the numbers of markers will soon be used up.
@@ -92,6 +113,14 @@ impl TransactionMetadata {
         has_joined: bool,
     ) -> Option<InSharedEpoch> {
         let shared = self.shared?;
+        if last_marker != UNKNOWN_MARKER && self.markers.reaches(who) {
+            let run = self.markers.run_after(who, last_marker)?;
+            if let Some(outcome) = run.outcome {
+                // A higher number could also end a later transaction with the other outcome.
+                return Some(InSharedEpoch::Ended(outcome, run.last_marker));
+            }
+        }
+        // It may be any transaction after that marker.
         let is_later = match who.id == shared.who.id {
             true => who.epoch > shared.who.epoch || (who == shared.who && last_marker >= shared.last_marker),
             false => who.id == self.producer.id,

@@ -2,6 +2,7 @@
 
 use super::history::History;
 use super::marker::{EndMarker, Outcome};
+use super::marker_history::MarkerHistory;
 use super::shared_epoch::SharedEpoch;
 use crate::{
     LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
@@ -167,6 +168,8 @@ pub struct TransactionMetadata {
     pub history: History,
     /// The newest epoch in which a transaction has ended without a new epoch.
     pub shared: Option<SharedEpoch>,
+    /// The outcomes in shared epochs. Empty below feature level 11.
+    pub markers: MarkerHistory,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,
     /// The state.
@@ -197,6 +200,7 @@ impl TransactionMetadata {
             recreated: None,
             history: History::default(),
             shared: None,
+            markers: MarkerHistory::default(),
             topic_ids: TopicIds::new(),
             timeout_ms,
             state: TransactionState::Empty,
@@ -303,6 +307,7 @@ impl TransactionMetadata {
             outcome: self.state.decided()?,
             coordinator_epoch: self.last_marker(lease),
             keeps_epoch: self.keeps_epoch(),
+            began_after: self.markers.before_last().filter(|_| self.has_numbered_decision()),
         })
     }
 

@@ -363,6 +363,7 @@ fn with_aborts() -> Vec<u8> {
             outcome: Outcome::Abort,
             coordinator_epoch: 5,
             keeps_epoch: false,
+            began_after: None,
         };
         patch(marker.encode(Timestamp(9)).to_vec(), |header| header.base_offset = Offset(at))
     };

@@ -83,7 +83,7 @@ impl Log {
         };
         let log_start_offset = self.log_start_offset();
         if let SequenceCheck::Duplicate { base_offset, last_offset, timestamp } =
-            appender.producers.check_with(&ProducerBatch::from(header), rules)?
+            appender.producers.check_with(&ProducerBatch::from(header), rules, appender.led_from)?
         {
             let log_append_time =
                 if log_append_time == Timestamp::NONE { log_append_time } else { timestamp };

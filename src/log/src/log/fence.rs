@@ -129,6 +129,7 @@ impl Log {
                 return Err(AppendError::StaleEpoch { current: latest.epoch, found: epoch });
             }
             self.note_epoch(appender, epoch, end);
+            appender.led_from = end;
         }
         if mode == LogMode::Following {
             // No other replica follows this one from now on.

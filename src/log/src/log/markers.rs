@@ -123,6 +123,12 @@ impl Log {
             .is_some_and(|entry| entry.producer_epoch == epoch && entry.current_txn_first_offset.is_some())
     }
 
+    /// Whether the producer's open transaction has had no batch since this log began to lead.
+    pub fn has_inherited_transaction(&self, id: ProducerId) -> bool {
+        let appender = self.appender();
+        appender.producers.get(id).is_some_and(|entry| entry.is_open_only_below(appender.led_from))
+    }
+
     /// The first offset of the oldest open transaction. It may be below the log's start.
     pub fn first_open_offset(&self) -> Option<Offset> {
         self.appender().producers.first_undecided_offset()

@@ -142,6 +142,8 @@ struct Appender {
     /// The epoch and mode in which the log may be written. `None` before the first [`Log::begin_epoch`]: then
     /// any write is allowed.
     fence: Option<Fence>,
+    /// The log's end when it last began to lead.
+    led_from: Offset,
     producers: ProducerStates,
     copying: missed_deletes::Copying,
     /// Closed segments that are not synced yet, oldest first.

@@ -36,6 +36,9 @@ pub(super) fn apply(
     marker: Option<&EndMarker>,
     now: Timestamp,
 ) -> Option<EndedTransaction> {
+    if header.record_count == 0 || header.base_offset > producers.map_end_offset().max(Offset::ZERO) {
+        producers.note_gap();
+    }
     match marker {
         Some(marker) => producers.apply_end_marker(marker, header.last_offset(), header.max_timestamp, now),
         None if header.attributes.is_control() => {

@@ -37,9 +37,12 @@ pub enum MarkerCheck {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SharedEpochRules {
     /// The number of the producer's last marker when the coordinator confirmed that the partition is part of the
-    /// transaction. Without it, the transaction must be open in the partition.
+    /// transaction. Without it, the transaction must have a batch from this leadership.
     pub confirmed_after: Option<i32>,
-    /// Whether any sequence is accepted if the producer is not known.
+    /// The number of the marker before the transaction, if that had the same epoch. A partition whose last marker is
+    /// older has an earlier transaction open.
+    pub began_after: Option<i32>,
+    /// Whether any sequence is accepted if the partition knows no batch of the producer.
     pub may_start_anywhere: bool,
 }
 
@@ -278,6 +281,7 @@ pub(super) fn check_in_shared_epoch(
     entry: Option<&ProducerEntry>,
     batch: &ProducerBatch,
     rules: SharedEpochRules,
+    led_from: Offset,
 ) -> Result<SequenceCheck, SequenceError> {
     let ProducerBatch { producer_id, producer_epoch: epoch, first_sequence: first, .. } = *batch;
     let of_epoch = entry.filter(|entry| entry.producer_epoch == epoch);
@@ -285,13 +289,17 @@ pub(super) fn check_in_shared_epoch(
     if let Some(found) = of_epoch.and_then(|entry| entry.find_batch(first, batch.last_sequence)) {
         return Ok(duplicate(found));
     }
-    let is_open = of_epoch.is_some_and(|entry| entry.current_txn_first_offset.is_some());
-    let is_confirmed = rules
-        .confirmed_after
-        .is_some_and(|last| of_epoch.is_none_or(|entry| entry.coordinator_epoch <= last));
+    let is_open = of_epoch
+        .is_some_and(|entry| entry.current_txn_first_offset.is_some() && !entry.is_open_only_below(led_from));
+    let number = of_epoch.map(|entry| entry.coordinator_epoch);
+    let is_confirmed = rules.confirmed_after.is_some()
+        && number <= rules.confirmed_after
+        && (number >= rules.began_after || of_epoch.is_some_and(|entry| entry.may_lack_marker));
     if !is_open && !is_confirmed && entry.is_none_or(|entry| entry.producer_epoch <= epoch) {
         return Err(SequenceError::NotConfirmed { producer_id });
     }
+    // A marker before the batch does not tell where the producer is.
+    let is_new = entry.is_none() || rules.began_after.is_some();
     match of_epoch.and_then(ProducerEntry::last_sequence).map(|newest| newest.advance(1)) {
         Some(expected) if first == expected => Ok(SequenceCheck::Accept),
         // The epoch may not have begun at 0 here, so a lower sequence is not certainly in the log.
@@ -299,7 +307,7 @@ pub(super) fn check_in_shared_epoch(
             Err(SequenceError::OutOfOrderSequence { producer_id, epoch, expected, found: first })
         }
         None => match check(entry, batch) {
-            Err(SequenceError::OutOfOrderSequence { .. }) if entry.is_none() && rules.may_start_anywhere => {
+            Err(SequenceError::OutOfOrderSequence { .. }) if is_new && rules.may_start_anywhere => {
                 Ok(SequenceCheck::Accept)
             }
             checked => checked,
@@ -310,6 +318,21 @@ pub(super) fn check_in_shared_epoch(
 fn duplicate(found: &BatchMetadata) -> SequenceCheck {
     let BatchMetadata { last_offset, timestamp, .. } = *found;
     SequenceCheck::Duplicate { base_offset: found.base_offset(), last_offset, timestamp }
+}
+
+/// A marker that ends nothing is needed unless every replica has its number. A replica that knows a batch of the
+/// epoch notices if it lacks the marker after that.
+pub(super) fn check_marker_before_transaction(
+    entry: &ProducerEntry,
+    marker: &EndMarker,
+    may_lack_marker: bool,
+) -> MarkerCheck {
+    let is_late =
+        marker.producer_epoch < entry.producer_epoch || marker.coordinator_epoch < entry.coordinator_epoch;
+    let is_known =
+        marker.number() == Some(entry.coordinator_epoch) && !entry.batches.is_empty() && !may_lack_marker;
+    let is_needed = entry.current_txn_first_offset.is_none() && !is_late && !is_known;
+    if is_needed { MarkerCheck::Append } else { MarkerCheck::Repeated }
 }
 
 /// A marker has the epoch after its transaction, or a higher number than all before it. So a marker with a known
@@ -325,6 +348,7 @@ pub(super) fn check_marker(
     // A marker also fences the producer if the partition has no record of the transaction. A late first batch
     // must not begin a transaction that nobody ends.
     let Some(entry) = entry else { return Ok(MarkerCheck::Append) };
+    let is_open = entry.current_txn_first_offset.is_some();
     if coordinator_epoch < entry.coordinator_epoch {
         let (current, found) = (entry.coordinator_epoch, coordinator_epoch);
         return Err(SequenceError::StaleCoordinator { producer_id, current, found });
@@ -333,9 +357,12 @@ pub(super) fn check_marker(
     // The marker of the open transaction was lost. This one ends a later transaction, whose batches were refused
     // here, and says nothing about the open one.
     let ended_epoch = found.get() - i16::from(!marker.keeps_epoch);
-    let is_for_later = entry.current_txn_first_offset.is_some() && ended_epoch > current.get();
+    let has_later_number = !entry.may_lack_marker && marker.is_for_later_than(entry.coordinator_epoch);
+    let is_for_later = is_open && (ended_epoch > current.get() || has_later_number);
     match found.cmp(&current) {
-        Ordering::Greater if is_for_later && !planted(Bug::NextMarkerDecides) => Ok(MarkerCheck::Repeated),
+        Ordering::Greater | Ordering::Equal if is_for_later && !planted(Bug::NextMarkerDecides) => {
+            Ok(MarkerCheck::Repeated)
+        }
         Ordering::Greater => Ok(MarkerCheck::Append),
         Ordering::Equal if marker.keeps_epoch && coordinator_epoch > entry.coordinator_epoch => {
             Ok(MarkerCheck::Append)
@@ -362,5 +389,6 @@ pub(super) fn marker_for(
         outcome,
         coordinator_epoch: entry.coordinator_epoch,
         keeps_epoch: false,
+        began_after: None,
     })
 }

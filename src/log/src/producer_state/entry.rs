@@ -96,6 +96,8 @@ pub struct ProducerEntry {
     pub last_seen: Timestamp,
     /// The epoch of the coordinator that wrote the producer's last marker. -1 before the first marker.
     pub coordinator_epoch: i32,
+    /// Whether a later marker may be missing in this log, because retention or compaction had removed it.
+    pub may_lack_marker: bool,
     /// The first offset of the producer's open transaction.
     pub current_txn_first_offset: Option<Offset>,
 }
@@ -109,6 +111,7 @@ impl ProducerEntry {
             last_timestamp: Timestamp::NONE,
             last_seen: Timestamp::NONE,
             coordinator_epoch: NO_COORDINATOR_EPOCH,
+            may_lack_marker: false,
             current_txn_first_offset: None,
         }
     }
@@ -126,6 +129,12 @@ impl ProducerEntry {
     /// Whether a remembered batch belongs to the open transaction.
     pub(super) fn is_in_transaction(&self, batch: &BatchMetadata) -> bool {
         self.current_txn_first_offset.is_some_and(|first| first <= batch.last_offset)
+    }
+
+    /// Whether a transaction is open, and all its batches are below this offset.
+    pub(crate) fn is_open_only_below(&self, offset: Offset) -> bool {
+        self.current_txn_first_offset.is_some()
+            && self.batches.back().is_none_or(|last| last.last_offset < offset)
     }
 
     /// Sets the epoch. A change of the epoch removes the batches of the old one.
@@ -178,7 +187,8 @@ impl ProducerEntry {
         self.current_txn_first_offset.is_none() && now.millis_since(self.last_seen) >= expiration_ms
     }
 
-    pub(super) fn to_snapshot(&self) -> SnapshotEntry {
+    /// Kafka's format has no field for `may_lack_marker`, so the coordinator epoch is then below -1.
+    pub(super) fn to_snapshot(&self, may_lack_marker: bool) -> SnapshotEntry {
         let last = self.batches.back();
         SnapshotEntry {
             producer_id: self.producer_id,
@@ -187,7 +197,11 @@ impl ProducerEntry {
             last_offset: last.map_or(Offset::NONE, |batch| batch.last_offset),
             offset_delta: last.map_or(0, |batch| batch.offset_delta),
             timestamp: self.last_timestamp,
-            coordinator_epoch: self.coordinator_epoch,
+            coordinator_epoch: if may_lack_marker {
+                mirrored(self.coordinator_epoch)
+            } else {
+                self.coordinator_epoch
+            },
             current_txn_first_offset: self.current_txn_first_offset.unwrap_or(Offset::NONE),
         }
     }
@@ -197,7 +211,8 @@ impl ProducerEntry {
         entry.producer_epoch = stored.producer_epoch;
         entry.last_timestamp = stored.timestamp;
         entry.last_seen = now;
-        entry.coordinator_epoch = stored.coordinator_epoch;
+        entry.may_lack_marker = stored.coordinator_epoch < NO_COORDINATOR_EPOCH;
+        entry.coordinator_epoch = stored.coordinator_epoch.max(mirrored(stored.coordinator_epoch));
         entry.current_txn_first_offset =
             (stored.current_txn_first_offset.get() >= 0).then_some(stored.current_txn_first_offset);
         // Kafka stores -1 if no batch is known. Other invalid values can only come from a faulty program.
@@ -212,6 +227,11 @@ impl ProducerEntry {
         }
         entry
     }
+}
+
+/// Turns -1, 0, 1 into -2, -3, -4, and back.
+fn mirrored(coordinator_epoch: i32) -> i32 {
+    (-3_i32).saturating_sub(coordinator_epoch)
 }
 
 /// The sequence `n` records before. Wraps from 0 to `i32::MAX`. The inverse of `Sequence::advance`.

@@ -37,7 +37,7 @@ pub use snapshot::{
 
 use crate::state_file::StateFileError;
 use crate::storage::Storage;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{Offset, ProducerId, Timestamp};
@@ -81,12 +81,15 @@ pub struct ProducerStates {
     snapshot_end: Offset,
     /// Whether batches are missing from the state, because a segment was damaged when they were read.
     is_incomplete: bool,
+    /// The producers that have had a marker since the last gap in the applied batches. `None` without a gap.
+    marked_since_gap: Option<HashSet<ProducerId>>,
 }
 
 impl ProducerStates {
     /// An empty state for a log that was read up to `map_end`.
     pub fn new(map_end: Offset) -> Self {
-        ProducerStates { map_end, snapshot_end: map_end, ..ProducerStates::default() }
+        let marked_since_gap = (map_end > Offset::ZERO).then(HashSet::new);
+        ProducerStates { map_end, snapshot_end: map_end, marked_since_gap, ..ProducerStates::default() }
     }
 
     /// The state of one producer.
@@ -137,18 +140,20 @@ impl ProducerStates {
 
     /// Whether a leader may append the batch. Does not change the state.
     pub fn check(&self, batch: &ProducerBatch) -> Result<SequenceCheck, SequenceError> {
-        self.check_with(batch, None)
+        self.check_with(batch, None, Offset::ZERO)
     }
 
-    /// Like [`ProducerStates::check`]. A batch with `rules` must be part of a transaction.
+    /// Like [`ProducerStates::check`]. A batch with `rules` must be part of a transaction. `led_from` is
+    /// where the log ended when it began to lead.
     pub fn check_with(
         &self,
         batch: &ProducerBatch,
         rules: Option<SharedEpochRules>,
+        led_from: Offset,
     ) -> Result<SequenceCheck, SequenceError> {
         let entry = self.producers.get(&batch.producer_id);
         let checked = match rules {
-            Some(rules) => check::check_in_shared_epoch(entry, batch, rules)?,
+            Some(rules) => check::check_in_shared_epoch(entry, batch, rules, led_from)?,
             None => check::check(entry, batch)?,
         };
         let begins =
@@ -162,7 +167,12 @@ impl ProducerStates {
 
     /// Whether a leader must append the marker. Does not change the state.
     pub fn check_marker(&self, marker: &EndMarker) -> Result<MarkerCheck, SequenceError> {
-        check::check_marker(self.producers.get(&marker.producer_id), marker)
+        match self.producers.get(&marker.producer_id) {
+            Some(entry) if marker.ends_nothing() => {
+                Ok(check::check_marker_before_transaction(entry, marker, self.may_lack_marker(entry)))
+            }
+            entry => check::check_marker(entry, marker),
+        }
     }
 
     /// The marker that ends a transaction without its coordinator. The producer must have the transaction
@@ -186,16 +196,38 @@ impl ProducerStates {
             return;
         }
         let id = batch.producer_id;
+        let is_after_gap = self.has_gap_since_marker(id);
         let entry = self.entry(id);
+        let begins = batch.transactional && entry.current_txn_first_offset.is_none();
+        if begins {
+            let has_missed_batches =
+                entry.producer_epoch != batch.producer_epoch && batch.first_sequence.get() > 0;
+            entry.may_lack_marker |= is_after_gap || has_missed_batches;
+        }
         entry.add(batch, now);
-        if batch.transactional && entry.current_txn_first_offset.is_none() {
+        if begins {
             entry.current_txn_first_offset = Some(batch.base_offset);
             self.open_transactions.insert(batch.base_offset, id);
         }
     }
 
-    /// Notes that the producer's markers up to this number belong to earlier transactions than its open one. The
-    /// partition may have missed them, and then a late copy must not end this transaction.
+    /// Notes that the log lacks batches, or their records, between those that were applied and the next one.
+    pub fn note_gap(&mut self) {
+        self.marked_since_gap = Some(HashSet::new());
+    }
+
+    fn has_gap_since_marker(&self, id: ProducerId) -> bool {
+        self.marked_since_gap.as_ref().is_some_and(|marked| !marked.contains(&id))
+    }
+
+    /// [`ProducerEntry::may_lack_marker`], also for a producer without an open transaction.
+    fn may_lack_marker(&self, entry: &ProducerEntry) -> bool {
+        entry.may_lack_marker
+            || (entry.current_txn_first_offset.is_none() && self.has_gap_since_marker(entry.producer_id))
+    }
+
+    /// Notes that the producer's markers up to this number belong to earlier transactions than its open one. Below
+    /// feature level 11 the partition may have missed them, and then a late copy must not end this transaction.
     pub fn note_earlier_markers(&mut self, id: ProducerId, number: i32) {
         if let Some(entry) = self.producers.get_mut(&id) {
             entry.coordinator_epoch = entry.coordinator_epoch.max(number);
@@ -215,7 +247,9 @@ impl ProducerStates {
         if !marker.producer_id.is_some() {
             return None;
         }
+        self.marked_since_gap.iter_mut().for_each(|marked| _ = marked.insert(marker.producer_id));
         let entry = self.entry(marker.producer_id);
+        entry.may_lack_marker = false;
         entry.set_epoch(marker.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = timestamp;
@@ -271,6 +305,9 @@ impl ProducerStates {
             entry.last_seen = entry.last_seen.min(now);
             !entry.is_expired(now, expiration_ms)
         });
+        self.marked_since_gap
+            .iter_mut()
+            .for_each(|marked| marked.retain(|id| self.producers.contains_key(id)));
         before - self.producers.len()
     }
 
@@ -292,6 +329,7 @@ impl ProducerStates {
         seen.sort_unstable();
         for (_, id) in seen.into_iter().take(MAX_PRODUCER_IDS / 16) {
             self.producers.remove(&id);
+            self.marked_since_gap.iter_mut().for_each(|marked| _ = marked.remove(&id));
         }
     }
 
@@ -299,7 +337,8 @@ impl ProducerStates {
     /// under the log's lock, write it without the lock, and then call [`ProducerStates::snapshot_written`].
     pub fn snapshot(&self) -> Option<Snapshot> {
         (self.map_end > self.snapshot_end && !self.is_incomplete).then(|| {
-            let entries: Vec<_> = self.producers.values().map(ProducerEntry::to_snapshot).collect();
+            let entries: Vec<_> =
+                self.producers.values().map(|entry| entry.to_snapshot(self.may_lack_marker(entry))).collect();
             Snapshot::new(self.map_end, entries)
         })
     }
@@ -356,7 +395,7 @@ impl ProducerStates {
     ) -> Result<ProducerStates, StateFileError> {
         let found = snapshot::load_newest(storage, dir, log_start, offset, checksum_at)?;
         let Some((offset, entries)) = found else { return Ok(ProducerStates::new(log_start)) };
-        let mut states = ProducerStates::new(offset);
+        let mut states = ProducerStates { marked_since_gap: None, ..ProducerStates::new(offset) };
         for entry in entries {
             let entry = ProducerEntry::from_snapshot(&entry, now);
             if let Some(first) = entry.current_txn_first_offset {

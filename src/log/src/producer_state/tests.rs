@@ -118,37 +118,108 @@ fn batches_without_a_producer_pass_and_malformed_ones_do_not() {
     assert_eq!(code(&states, &batch(7, -1, 0, 1, 0)), ErrorCode::InvalidRequest);
 }
 
+/// Batch `n` of producer 7, in a transaction. There is room for a marker before it.
+fn nth(n: i32) -> ProducerBatch {
+    ProducerBatch { transactional: true, ..batch(7, 0, n, 1, 2 * i64::from(n)) }
+}
+
+/// A marker of producer 7 that keeps the epoch.
+fn numbered(coordinator_epoch: i32, began_after: Option<i32>) -> EndMarker {
+    let marker = EndMarker::before_transaction(ProducerId(7), ProducerEpoch(0), coordinator_epoch);
+    EndMarker { outcome: Outcome::Abort, began_after, ..marker }
+}
+
+/// Checks batch `n` with what the coordinator has confirmed, for a leader since the offset `led_from`.
+fn check_nth(
+    states: &ProducerStates,
+    n: i32,
+    (confirmed_after, began_after): (Option<i32>, Option<i32>),
+    led_from: i64,
+) -> Result<SequenceCheck, SequenceError> {
+    let rules = SharedEpochRules { confirmed_after, began_after, may_start_anywhere: false };
+    states.check_with(&nth(n), Some(rules), Offset(led_from))
+}
+
+const NOT_CONFIRMED: Result<SequenceCheck, SequenceError> =
+    Err(SequenceError::NotConfirmed { producer_id: ProducerId(7) });
+
 #[test]
 fn in_a_shared_epoch_a_late_marker_or_batch_does_not_act_on_the_next_transaction() {
     let mut states = ProducerStates::new(Offset(0));
-    let nth = |n: i32| ProducerBatch { transactional: true, ..batch(7, 0, n, 1, 2 * i64::from(n)) };
-    let rules = |confirmed_after| Some(SharedEpochRules { confirmed_after, may_start_anywhere: false });
-    let marker = |coordinator_epoch| EndMarker {
-        producer_id: ProducerId(7),
-        producer_epoch: ProducerEpoch(0),
-        outcome: Outcome::Abort,
-        coordinator_epoch,
-        keeps_epoch: true,
-    };
-    let not_confirmed = Err(SequenceError::NotConfirmed { producer_id: ProducerId(7) });
-    assert_eq!(states.check_with(&nth(0), rules(None)), not_confirmed);
-    assert_eq!(states.check_with(&nth(0), rules(Some(3))), Ok(SequenceCheck::Accept));
+    assert_eq!(check_nth(&states, 0, (None, None), 0), NOT_CONFIRMED);
+    assert_eq!(check_nth(&states, 0, (Some(3), None), 0), Ok(SequenceCheck::Accept));
     states.apply(&nth(0), NOW);
-    assert_eq!(states.check_marker(&marker(4)), Ok(MarkerCheck::Append));
-    states.apply_end_marker(&marker(4), Offset(1), NOW, NOW).unwrap();
-
-    assert!(matches!(states.check_with(&nth(0), rules(None)), Ok(SequenceCheck::Duplicate { .. })));
+    assert_eq!(states.check_marker(&numbered(4, None)), Ok(MarkerCheck::Append));
+    states.apply_end_marker(&numbered(4, None), Offset(1), NOW, NOW).unwrap();
+    assert!(matches!(check_nth(&states, 0, (None, None), 0), Ok(SequenceCheck::Duplicate { .. })));
     assert_eq!(
-        states.check_with(&nth(1), rules(Some(3))),
-        not_confirmed,
+        check_nth(&states, 1, (Some(3), None), 0),
+        NOT_CONFIRMED,
         "the marker has overtaken the batch"
     );
-    assert_eq!(states.check_with(&nth(1), rules(Some(4))), Ok(SequenceCheck::Accept));
+
+    // The partition has missed marker 5.
+    let before = EndMarker::before_transaction(ProducerId(7), ProducerEpoch(0), 5);
+    assert_eq!(check_nth(&states, 1, (Some(5), Some(5)), 0), NOT_CONFIRMED);
+    assert_eq!(states.check_marker(&before), Ok(MarkerCheck::Append));
+    states.apply_end_marker(&before, Offset(1), NOW, NOW);
+    assert_eq!(check_nth(&states, 1, (Some(5), Some(5)), 0), Ok(SequenceCheck::Accept));
     states.apply(&nth(1), NOW);
-    assert_eq!(states.check_marker(&marker(4)), Ok(MarkerCheck::Repeated));
-    assert_eq!(states.check_marker(&marker(5)), Ok(MarkerCheck::Append));
-    states.note_earlier_markers(ProducerId(7), 5);
-    assert_eq!(states.check_marker(&marker(5)), Ok(MarkerCheck::Repeated), "the partition had missed it");
+    assert_eq!(states.check_marker(&numbered(5, Some(4))), Ok(MarkerCheck::Repeated));
+    assert_eq!(states.check_marker(&numbered(6, Some(5))), Ok(MarkerCheck::Append));
+}
+
+#[test]
+fn in_a_shared_epoch_a_transaction_that_has_lost_its_marker_stays_apart() {
+    let mut states = ProducerStates::new(Offset(0));
+    states.apply(&nth(0), NOW);
+    assert_eq!(check_nth(&states, 1, (None, None), 0), Ok(SequenceCheck::Accept));
+    assert_eq!(check_nth(&states, 1, (None, None), 1), NOT_CONFIRMED, "a new leader asks");
+    assert_eq!(check_nth(&states, 1, (Some(3), None), 1), Ok(SequenceCheck::Accept));
+    assert_eq!(check_nth(&states, 1, (Some(4), Some(4)), 1), NOT_CONFIRMED);
+    let with_new_epoch =
+        EndMarker { producer_epoch: ProducerEpoch(1), keeps_epoch: false, ..numbered(5, Some(4)) };
+    for later in [numbered(4, Some(4)), numbered(5, Some(4)), with_new_epoch] {
+        assert_eq!(states.check_marker(&later), Ok(MarkerCheck::Repeated));
+    }
+    assert_eq!(states.check_marker(&numbered(5, None)), Ok(MarkerCheck::Append));
+}
+
+#[test]
+fn a_marker_after_a_gap_makes_the_number_certain_again() {
+    let mut states = ProducerStates::new(Offset(0));
+    states.apply(&nth(0), NOW);
+    states.apply_end_marker(&numbered(5, None), Offset(1), NOW, NOW);
+    let before = numbered(5, Some(5));
+    assert_eq!(states.check_marker(&before), Ok(MarkerCheck::Repeated));
+    states.note_gap();
+    assert_eq!(states.check_marker(&before), Ok(MarkerCheck::Append));
+    states.apply_end_marker(&before, Offset(1), NOW, NOW);
+    states.apply(&nth(1), NOW);
+    for other in [numbered(5, Some(4)), numbered(7, Some(6))] {
+        assert_eq!(states.check_marker(&other), Ok(MarkerCheck::Repeated));
+    }
+}
+
+#[test]
+fn a_replica_with_a_gap_takes_its_open_transaction_for_the_present_one() {
+    let trimmed = ProducerStates::new(Offset(2));
+    let mut compacted = ProducerStates::new(Offset(0));
+    compacted.apply(&nth(0), NOW);
+    compacted.apply_end_marker(&numbered(4, None), Offset(1), NOW, NOW);
+    compacted.note_gap();
+    let storage = crate::storage::SimStorage::new(1);
+    let dir = Path::new("/t-0");
+    storage.create_dir_all(dir).unwrap();
+    compacted.take_snapshot(&storage, dir).unwrap();
+    let restarted = ProducerStates::load(&storage, dir, Offset(-1), Offset(2), NOW, &|_| None).unwrap();
+    assert_eq!(restarted.get(ProducerId(7)).unwrap().coordinator_epoch, 4);
+    for mut states in [trimmed, compacted, restarted] {
+        states.apply(&nth(1), NOW);
+        assert_eq!(check_nth(&states, 2, (Some(8), Some(8)), 3), Ok(SequenceCheck::Accept));
+        assert_eq!(states.check_marker(&numbered(8, Some(8))), Ok(MarkerCheck::Repeated));
+        assert_eq!(states.check_marker(&numbered(9, Some(8))), Ok(MarkerCheck::Append));
+    }
 }
 
 #[test]
@@ -167,6 +238,7 @@ fn transactions_are_open_from_first_batch_to_marker() {
         outcome: Outcome::Abort,
         coordinator_epoch: 3,
         keeps_epoch: false,
+        began_after: None,
     };
     let ended = states.apply_end_marker(&marker, Offset(6), NOW, NOW).unwrap();
     assert_eq!((ended.first_offset, ended.marker, ended.next_undecided), (Offset(0), Offset(6), Offset(2)));

@@ -276,6 +276,7 @@ fn c16_markers_outlive_their_data() {
         outcome: Outcome::Commit,
         coordinator_epoch: 0,
         keeps_epoch: false,
+        began_after: None,
     };
     let at = broker.log.append_marker(&marker, EPOCH, NOW).unwrap().base_offset;
     // The producer is forgotten, so that its last batch need not stay.

@@ -111,6 +111,7 @@ pub fn marker(id: i64, epoch: i16, outcome: Outcome) -> EndMarker {
         outcome,
         coordinator_epoch: 3,
         keeps_epoch: false,
+        began_after: None,
     }
 }
 

@@ -35,16 +35,10 @@ impl KafkaCalls {
         (!brokers.is_empty() && dice.chance(70)).then(|| KafkaCalls {
             to_coordinator: Client::new(run_state, brokers),
             to_leader: Client::new(run_state, brokers),
-            // A topic that is set aside misses markers, and then only an epoch tells the outcome (ADR 43).
-            is_new: run_state.sets_aside.get() || dice.chance(35),
+            is_new: dice.chance(35),
             has_unanswered: false,
             is_committing: false,
         })
-    }
-
-    /// Whether it is the older protocol.
-    pub fn keeps_epoch(&self) -> bool {
-        !self.is_new
     }
 
     /// Notes a request that may arrive after the end of the transaction.
@@ -54,7 +48,7 @@ impl KafkaCalls {
 
     /// Whether the next transaction needs a new epoch first.
     pub fn needs_epoch(&self) -> bool {
-        self.keeps_epoch() && self.has_unanswered
+        !self.is_new && self.has_unanswered
     }
 
     /// Repeats a request until it succeeds or cannot succeed any more. It goes to the leader of `partition`, or to any

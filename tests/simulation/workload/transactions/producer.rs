@@ -5,7 +5,7 @@
 use super::kafka::KafkaCalls;
 use crate::checker::{Partition, Process, TransactionId, Value, WriteId};
 use crate::dice::Dice;
-use crate::run_state::{RunState, UNCLEAN, all_partitions};
+use crate::run_state::{RunState, all_partitions};
 use crate::workload::api::{Api, deadline};
 use crate::workload::encode;
 use std::collections::BTreeMap;
@@ -151,10 +151,6 @@ impl Producer {
 
     /// Writes a record to a side topic, in a transaction that has other records already.
     pub async fn write_to_side(&mut self, topic: &str, index: i32) -> Result<(), ErrorCode> {
-        // If a marker is lost there, nothing separates two transactions of one epoch (ADR 43).
-        if topic == UNCLEAN.name && self.kafka.as_ref().is_some_and(KafkaCalls::keeps_epoch) {
-            return Ok(());
-        }
         let value = self.run_state.value();
         let current = self.current.expect("the transaction has begun");
         self.run_state.transactions.borrow_mut().side.writes.insert(value, current);

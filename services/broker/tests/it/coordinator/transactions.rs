@@ -161,6 +161,7 @@ impl Transactions {
                     coordinator_epoch: end.coordinator_epoch,
                     topics: topics.collect(),
                     keeps_epoch: false,
+                    began_after: None,
                 };
                 let mut client = TransactionMarkerServiceClient::new(connect(&leader).await);
                 let request = internal::WriteMarkersRequest { markers: vec![marker] };

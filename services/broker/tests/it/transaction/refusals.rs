@@ -148,6 +148,7 @@ async fn each_marker_has_its_own_result() {
             ..Default::default()
         }],
         keeps_epoch: false,
+        began_after: None,
     };
     let markers = vec![
         marker("t", &[0, 9], 5),

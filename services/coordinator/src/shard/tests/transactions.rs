@@ -19,6 +19,7 @@ impl Producer {
             producer_epoch: self.1,
             commit: Some(commit),
             last_marker: None,
+            began_after: None,
         })
     }
 
@@ -31,6 +32,7 @@ impl Producer {
             coordinator_epoch: 1,
             topics: Vec::new(),
             keeps_epoch: false,
+            began_after: None,
         }
     }
 

@@ -179,6 +179,7 @@ impl World {
                             outcome: if previous.commit { Outcome::Commit } else { Outcome::Abort },
                             coordinator_epoch: previous.coordinator_epoch,
                             keeps_epoch: false,
+                            began_after: None,
                         });
                     }
                     self.appends.push((who, partition as usize));

@@ -35,6 +35,7 @@ fn end(group: &mut Group, producer_epoch: i16, outcome: Outcome) -> Vec<(i32, i6
         outcome,
         coordinator_epoch: 1,
         keeps_epoch: false,
+        began_after: None,
     };
     for change in group.end_transaction(&marker) {
         group.replay(&change);

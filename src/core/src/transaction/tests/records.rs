@@ -27,6 +27,7 @@ fn committed() -> TransactionMetadata {
         updated_at: Timestamp(0x0A0B),
         started_at: Timestamp(0x0A00),
         shared: None,
+        markers: Default::default(),
     }
 }
 
