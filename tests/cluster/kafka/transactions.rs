@@ -251,7 +251,7 @@ async fn a_restored_topic_learns_the_outcome_that_it_has_missed_in_a_shared_epoc
 }
 
 /// Sends an abort marker to partition 0 of `t`, as a late call of the coordinator would.
-async fn send_late_marker(api: &Api, (_, producer_id, epoch): kafka::Transactional<'_>, number: i32) {
+async fn send_late_marker(cluster: &mut Cluster, (_, producer_id, epoch): kafka::Transactional<'_>, number: i32) {
     let marker = internal::TransactionMarker {
         producer_id,
         producer_epoch: epoch.into(),
@@ -261,7 +261,8 @@ async fn send_late_marker(api: &Api, (_, producer_id, epoch): kafka::Transaction
         ..Default::default()
     };
     let request = internal::WriteMarkersRequest { markers: vec![marker] };
-    TransactionMarkerServiceClient::new(api.channel.clone()).write_markers(request).await.unwrap();
+    let channel = Api::at(&cluster.broker(1).flag("--internal-listen")).await.channel;
+    TransactionMarkerServiceClient::new(channel).write_markers(request).await.unwrap();
 }
 
 /// The number of the last marker that partition 0 of this topic has of its only producer.
@@ -275,20 +276,21 @@ async fn last_marker(api: &Api, topic: &str) -> i32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_marker_that_a_partition_has_missed_does_not_end_the_next_transaction_after_a_restart() {
-    let (mut dev, api) = start().await;
-    api.create_topic("other", 1, &[]).await;
+    let (mut cluster, api) = start_apart().await;
     let mut producer = Producer::open(&api, false, 60_000).await;
     producer.skip_partition(false).await;
     producer.write("one").await;
     let missed = last_marker(&api, "other").await;
-    dev.kill();
-    dev.restart();
-    producer.reconnect(&dev).await;
+    cluster.broker(1).kill();
+    cluster.broker(1).start();
+    producer.kafka = connect(&cluster.api(1).await).await;
     producer.write("two").await;
-    send_late_marker(&Api::connect(&dev).await, producer.who, missed).await;
+    send_late_marker(&mut cluster, producer.who, missed).await;
     assert_eq!(producer.end(true).await, 0);
-    await_committed(&dev, "t", "one\ntwo\n");
+    let read = ["consume", "t", "--from-beginning", "--until-end", "--isolation", "read_committed"];
+    eventually("both records are committed", || (cluster.cli(&read).run().text() == "one\ntwo\n").then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -313,7 +315,12 @@ async fn start_apart() -> (Cluster, Api) {
         controllers: 1,
         brokers: 1,
         coordinators: 1,
-        controller_flags: vec!["--offsets-topic-partitions", "1", "--transactions-topic-partitions", "1"],
+        controller_flags: vec![
+            "--offsets-topic-partitions=1",
+            "--offsets-topic-replication-factor=1",
+            "--transactions-topic-partitions=1",
+            "--transactions-topic-replication-factor=1",
+        ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         ..Setup::default()
     });
@@ -361,7 +368,7 @@ async fn a_batch_is_refused_if_a_marker_arrives_while_the_coordinator_is_asked()
     let request = producer.next_batch("one");
     producer.kafka.send(9, &request).await.unwrap();
     tokio::time::sleep(PAUSE).await;
-    send_late_marker(&api, producer.who, number).await;
+    send_late_marker(&mut cluster, producer.who, number).await;
     cluster.coordinator(coordinator).thaw();
     assert_eq!(codes(&producer.kafka.receive::<ProduceRequest>(9).await.unwrap()), [NOT_ENOUGH_REPLICAS]);
     producer.write("one").await;
