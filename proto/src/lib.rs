@@ -10,7 +10,7 @@ mod reply;
 pub mod scan;
 mod secrets;
 
-pub use error::{ApiError, Detail};
+pub use error::{ApiError, Detail, grpc_code};
 
 /// The gRPC header with the epoch of the coordinator's lease, in decimal. A coordinator sends it when it
 /// writes to an internal topic.

@@ -6,6 +6,7 @@ mod authority;
 mod certificates;
 mod connections;
 mod frames;
+mod http;
 mod kafka_logins;
 mod kafka_rights;
 mod names;

@@ -26,6 +26,7 @@ mod changing_topics;
 mod cli_contract;
 mod groups;
 mod harness;
+mod http;
 mod kafka;
 mod kill_rounds;
 mod many_partitions;

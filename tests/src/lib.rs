@@ -1,3 +1,4 @@
 //! Code that several test programs share.
 
+pub mod http;
 pub mod kafka;

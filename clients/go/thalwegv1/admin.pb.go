@@ -584,8 +584,12 @@ type ListTopicsRequest struct {
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Whether to include internal topics. Their names begin with "__".
 	IncludeInternal bool `protobuf:"varint,3,opt,name=include_internal,json=includeInternal,proto3" json:"include_internal,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only list topics whose names contain this text, in capital or small letters.
+	NameContains string `protobuf:"bytes,4,opt,name=name_contains,json=nameContains,proto3" json:"name_contains,omitempty"`
+	// Only list topics with a partition that has no leader, or has a replica that is not in sync.
+	OnlyUnhealthy bool `protobuf:"varint,5,opt,name=only_unhealthy,json=onlyUnhealthy,proto3" json:"only_unhealthy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListTopicsRequest) Reset() {
@@ -635,6 +639,20 @@ func (x *ListTopicsRequest) GetPageToken() string {
 func (x *ListTopicsRequest) GetIncludeInternal() bool {
 	if x != nil {
 		return x.IncludeInternal
+	}
+	return false
+}
+
+func (x *ListTopicsRequest) GetNameContains() string {
+	if x != nil {
+		return x.NameContains
+	}
+	return ""
+}
+
+func (x *ListTopicsRequest) GetOnlyUnhealthy() bool {
+	if x != nil {
+		return x.OnlyUnhealthy
 	}
 	return false
 }
@@ -3787,12 +3805,14 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x10metadata_version\x18\x02 \x01(\x04R\x0fmetadataVersion\"P\n" +
 	"\x11DeleteTopicResult\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
-	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"z\n" +
+	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xc6\x01\n" +
 	"\x11ListTopicsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12)\n" +
-	"\x10include_internal\x18\x03 \x01(\bR\x0fincludeInternal\"n\n" +
+	"\x10include_internal\x18\x03 \x01(\bR\x0fincludeInternal\x12#\n" +
+	"\rname_contains\x18\x04 \x01(\tR\fnameContains\x12%\n" +
+	"\x0eonly_unhealthy\x18\x05 \x01(\bR\ronlyUnhealthy\"n\n" +
 	"\x12ListTopicsResponse\x120\n" +
 	"\x06topics\x18\x01 \x03(\v2\x18.thalweg.v1.TopicListingR\x06topics\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb1\x01\n" +

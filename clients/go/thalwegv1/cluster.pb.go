@@ -945,7 +945,9 @@ type LogDirectory struct {
 	// The free space, in bytes.
 	AvailableBytes uint64 `protobuf:"varint,5,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
 	// Why the directory is out of service; empty if it is in service.
-	Failure       string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The size of the file system, in bytes; 0 if it is not known.
+	CapacityBytes uint64 `protobuf:"varint,7,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1022,6 +1024,307 @@ func (x *LogDirectory) GetFailure() string {
 	return ""
 }
 
+func (x *LogDirectory) GetCapacityBytes() uint64 {
+	if x != nil {
+		return x.CapacityBytes
+	}
+	return 0
+}
+
+// What to measure.
+type DescribeUsageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic names, at most 1,000.
+	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Whether to return each broker's description, and the sum of all its topics. This needs the right to describe
+	// the cluster.
+	IncludeBrokers bool `protobuf:"varint,2,opt,name=include_brokers,json=includeBrokers,proto3" json:"include_brokers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DescribeUsageRequest) Reset() {
+	*x = DescribeUsageRequest{}
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeUsageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeUsageRequest) ProtoMessage() {}
+
+func (x *DescribeUsageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeUsageRequest.ProtoReflect.Descriptor instead.
+func (*DescribeUsageRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DescribeUsageRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribeUsageRequest) GetIncludeBrokers() bool {
+	if x != nil {
+		return x.IncludeBrokers
+	}
+	return false
+}
+
+// The usage on each broker.
+type DescribeUsageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The brokers that are not fenced, by id.
+	Brokers       []*BrokerUsage `protobuf:"bytes,1,rep,name=brokers,proto3" json:"brokers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeUsageResponse) Reset() {
+	*x = DescribeUsageResponse{}
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeUsageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeUsageResponse) ProtoMessage() {}
+
+func (x *DescribeUsageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeUsageResponse.ProtoReflect.Descriptor instead.
+func (*DescribeUsageResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DescribeUsageResponse) GetBrokers() []*BrokerUsage {
+	if x != nil {
+		return x.Brokers
+	}
+	return nil
+}
+
+// The usage on one broker.
+type BrokerUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The broker's id.
+	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
+	// Why the broker has not answered. The other fields are then not set.
+	Error *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// Those of the named topics that have a replica on the broker, ordered by name.
+	Topics []*Usage `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// With include_brokers: the sum of all topics that are not internal.
+	Total *Usage `protobuf:"bytes,4,opt,name=total,proto3" json:"total,omitempty"`
+	// With include_brokers: the broker's description.
+	Broker        *DescribeBrokerResponse `protobuf:"bytes,5,opt,name=broker,proto3" json:"broker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokerUsage) Reset() {
+	*x = BrokerUsage{}
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokerUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokerUsage) ProtoMessage() {}
+
+func (x *BrokerUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokerUsage.ProtoReflect.Descriptor instead.
+func (*BrokerUsage) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *BrokerUsage) GetBrokerId() int32 {
+	if x != nil {
+		return x.BrokerId
+	}
+	return 0
+}
+
+func (x *BrokerUsage) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *BrokerUsage) GetTopics() []*Usage {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *BrokerUsage) GetTotal() *Usage {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *BrokerUsage) GetBroker() *DescribeBrokerResponse {
+	if x != nil {
+		return x.Broker
+	}
+	return nil
+}
+
+// The partitions of a topic on one broker. The counters of traffic begin at 0 when the broker opens a replica, so
+// their sum can fall.
+type Usage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name; empty in a sum.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The number of partitions that the broker leads.
+	LedPartitions uint32 `protobuf:"varint,2,opt,name=led_partitions,json=ledPartitions,proto3" json:"led_partitions,omitempty"`
+	// The size of these partitions, in bytes.
+	LogBytes uint64 `protobuf:"varint,3,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	// The number of their offsets. Markers, aborted records and records that compaction has removed count too.
+	Offsets uint64 `protobuf:"varint,4,opt,name=offsets,proto3" json:"offsets,omitempty"`
+	// Records that producers have written.
+	RecordsIn uint64 `protobuf:"varint,5,opt,name=records_in,json=recordsIn,proto3" json:"records_in,omitempty"`
+	// Bytes that producers have written, as stored.
+	BytesIn uint64 `protobuf:"varint,6,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
+	// Records that consumers have read.
+	RecordsOut uint64 `protobuf:"varint,7,opt,name=records_out,json=recordsOut,proto3" json:"records_out,omitempty"`
+	// Bytes that consumers have read.
+	BytesOut      uint64 `protobuf:"varint,8,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Usage) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Usage) GetLedPartitions() uint32 {
+	if x != nil {
+		return x.LedPartitions
+	}
+	return 0
+}
+
+func (x *Usage) GetLogBytes() uint64 {
+	if x != nil {
+		return x.LogBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetOffsets() uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return 0
+}
+
+func (x *Usage) GetRecordsIn() uint64 {
+	if x != nil {
+		return x.RecordsIn
+	}
+	return 0
+}
+
+func (x *Usage) GetBytesIn() uint64 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return 0
+}
+
+func (x *Usage) GetRecordsOut() uint64 {
+	if x != nil {
+		return x.RecordsOut
+	}
+	return 0
+}
+
+func (x *Usage) GetBytesOut() uint64 {
+	if x != nil {
+		return x.BytesOut
+	}
+	return 0
+}
+
 // The topics whose metadata is requested.
 type MetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1034,7 +1337,7 @@ type MetadataRequest struct {
 
 func (x *MetadataRequest) Reset() {
 	*x = MetadataRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1046,7 +1349,7 @@ func (x *MetadataRequest) String() string {
 func (*MetadataRequest) ProtoMessage() {}
 
 func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[10]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1059,7 +1362,7 @@ func (x *MetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataRequest.ProtoReflect.Descriptor instead.
 func (*MetadataRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MetadataRequest) GetTopics() []string {
@@ -1088,7 +1391,7 @@ type MetadataResponse struct {
 
 func (x *MetadataResponse) Reset() {
 	*x = MetadataResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1403,7 @@ func (x *MetadataResponse) String() string {
 func (*MetadataResponse) ProtoMessage() {}
 
 func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[11]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1416,7 @@ func (x *MetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataResponse.ProtoReflect.Descriptor instead.
 func (*MetadataResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MetadataResponse) GetClusterId() string {
@@ -1163,7 +1466,7 @@ type WatchMetadataRequest struct {
 
 func (x *WatchMetadataRequest) Reset() {
 	*x = WatchMetadataRequest{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1478,7 @@ func (x *WatchMetadataRequest) String() string {
 func (*WatchMetadataRequest) ProtoMessage() {}
 
 func (x *WatchMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[12]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1491,7 @@ func (x *WatchMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMetadataRequest.ProtoReflect.Descriptor instead.
 func (*WatchMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchMetadataRequest) GetTopics() []string {
@@ -1209,7 +1512,7 @@ type WatchMetadataResponse struct {
 
 func (x *WatchMetadataResponse) Reset() {
 	*x = WatchMetadataResponse{}
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1524,7 @@ func (x *WatchMetadataResponse) String() string {
 func (*WatchMetadataResponse) ProtoMessage() {}
 
 func (x *WatchMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_cluster_proto_msgTypes[13]
+	mi := &file_thalweg_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1537,7 @@ func (x *WatchMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMetadataResponse.ProtoReflect.Descriptor instead.
 func (*WatchMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchMetadataResponse) GetMetadata() *MetadataResponse {
@@ -1249,7 +1552,7 @@ var File_thalweg_v1_cluster_proto protoreflect.FileDescriptor
 const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18thalweg/v1/cluster.proto\x12\n" +
-	"thalweg.v1\x1a\x16thalweg/v1/admin.proto\"\x18\n" +
+	"thalweg.v1\x1a\x16thalweg/v1/admin.proto\x1a\x17thalweg/v1/common.proto\"\x18\n" +
 	"\x16DescribeClusterRequest\"\xb3\x05\n" +
 	"\x17DescribeClusterResponse\x12\x1d\n" +
 	"\n" +
@@ -1324,14 +1627,37 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"process_id\x18\t \x01(\tR\tprocessId\x12/\n" +
 	"\bproblems\x18\n" +
-	" \x03(\v2\x13.thalweg.v1.ProblemR\bproblems\"\xbb\x01\n" +
+	" \x03(\v2\x13.thalweg.v1.ProblemR\bproblems\"\xe2\x01\n" +
 	"\fLogDirectory\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12'\n" +
 	"\x0fpartition_count\x18\x03 \x01(\rR\x0epartitionCount\x12\x1b\n" +
 	"\tlog_bytes\x18\x04 \x01(\x04R\blogBytes\x12'\n" +
 	"\x0favailable_bytes\x18\x05 \x01(\x04R\x0eavailableBytes\x12\x18\n" +
-	"\afailure\x18\x06 \x01(\tR\afailure\")\n" +
+	"\afailure\x18\x06 \x01(\tR\afailure\x12%\n" +
+	"\x0ecapacity_bytes\x18\a \x01(\x04R\rcapacityBytes\"W\n" +
+	"\x14DescribeUsageRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\x12'\n" +
+	"\x0finclude_brokers\x18\x02 \x01(\bR\x0eincludeBrokers\"J\n" +
+	"\x15DescribeUsageResponse\x121\n" +
+	"\abrokers\x18\x01 \x03(\v2\x17.thalweg.v1.BrokerUsageR\abrokers\"\xe3\x01\n" +
+	"\vBrokerUsage\x12\x1b\n" +
+	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12'\n" +
+	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12)\n" +
+	"\x06topics\x18\x03 \x03(\v2\x11.thalweg.v1.UsageR\x06topics\x12'\n" +
+	"\x05total\x18\x04 \x01(\v2\x11.thalweg.v1.UsageR\x05total\x12:\n" +
+	"\x06broker\x18\x05 \x01(\v2\".thalweg.v1.DescribeBrokerResponseR\x06broker\"\xf3\x01\n" +
+	"\x05Usage\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
+	"\x0eled_partitions\x18\x02 \x01(\rR\rledPartitions\x12\x1b\n" +
+	"\tlog_bytes\x18\x03 \x01(\x04R\blogBytes\x12\x18\n" +
+	"\aoffsets\x18\x04 \x01(\x04R\aoffsets\x12\x1d\n" +
+	"\n" +
+	"records_in\x18\x05 \x01(\x04R\trecordsIn\x12\x19\n" +
+	"\bbytes_in\x18\x06 \x01(\x04R\abytesIn\x12\x1f\n" +
+	"\vrecords_out\x18\a \x01(\x04R\n" +
+	"recordsOut\x12\x1b\n" +
+	"\tbytes_out\x18\b \x01(\x04R\bbytesOut\")\n" +
 	"\x0fMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\xd9\x01\n" +
 	"\x10MetadataResponse\x12\x1d\n" +
@@ -1353,10 +1679,11 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x18PROBLEM_KIND_WRONG_CLOCK\x10\x04\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNREACHABLE\x10\x05\x12\"\n" +
 	"\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n" +
-	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a2\xe4\x02\n" +
+	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a2\xba\x03\n" +
 	"\x0eClusterService\x12Z\n" +
 	"\x0fDescribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n" +
-	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12E\n" +
+	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n" +
+	"\rDescribeUsage\x12 .thalweg.v1.DescribeUsageRequest\x1a!.thalweg.v1.DescribeUsageResponse\x12E\n" +
 	"\bMetadata\x12\x1b.thalweg.v1.MetadataRequest\x1a\x1c.thalweg.v1.MetadataResponse\x12V\n" +
 	"\rWatchMetadata\x12 .thalweg.v1.WatchMetadataRequest\x1a!.thalweg.v1.WatchMetadataResponse0\x01BN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
@@ -1374,7 +1701,7 @@ func file_thalweg_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_thalweg_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_thalweg_v1_cluster_proto_goTypes = []any{
 	(ProblemKind)(0),                // 0: thalweg.v1.ProblemKind
 	(*DescribeClusterRequest)(nil),  // 1: thalweg.v1.DescribeClusterRequest
@@ -1387,11 +1714,16 @@ var file_thalweg_v1_cluster_proto_goTypes = []any{
 	(*DescribeBrokerRequest)(nil),   // 8: thalweg.v1.DescribeBrokerRequest
 	(*DescribeBrokerResponse)(nil),  // 9: thalweg.v1.DescribeBrokerResponse
 	(*LogDirectory)(nil),            // 10: thalweg.v1.LogDirectory
-	(*MetadataRequest)(nil),         // 11: thalweg.v1.MetadataRequest
-	(*MetadataResponse)(nil),        // 12: thalweg.v1.MetadataResponse
-	(*WatchMetadataRequest)(nil),    // 13: thalweg.v1.WatchMetadataRequest
-	(*WatchMetadataResponse)(nil),   // 14: thalweg.v1.WatchMetadataResponse
-	(*DescribeTopicResult)(nil),     // 15: thalweg.v1.DescribeTopicResult
+	(*DescribeUsageRequest)(nil),    // 11: thalweg.v1.DescribeUsageRequest
+	(*DescribeUsageResponse)(nil),   // 12: thalweg.v1.DescribeUsageResponse
+	(*BrokerUsage)(nil),             // 13: thalweg.v1.BrokerUsage
+	(*Usage)(nil),                   // 14: thalweg.v1.Usage
+	(*MetadataRequest)(nil),         // 15: thalweg.v1.MetadataRequest
+	(*MetadataResponse)(nil),        // 16: thalweg.v1.MetadataResponse
+	(*WatchMetadataRequest)(nil),    // 17: thalweg.v1.WatchMetadataRequest
+	(*WatchMetadataResponse)(nil),   // 18: thalweg.v1.WatchMetadataResponse
+	(*Error)(nil),                   // 19: thalweg.v1.Error
+	(*DescribeTopicResult)(nil),     // 20: thalweg.v1.DescribeTopicResult
 }
 var file_thalweg_v1_cluster_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.DescribeClusterResponse.brokers:type_name -> thalweg.v1.Broker
@@ -1402,22 +1734,29 @@ var file_thalweg_v1_cluster_proto_depIdxs = []int32{
 	0,  // 5: thalweg.v1.Problem.kind:type_name -> thalweg.v1.ProblemKind
 	10, // 6: thalweg.v1.DescribeBrokerResponse.log_directories:type_name -> thalweg.v1.LogDirectory
 	3,  // 7: thalweg.v1.DescribeBrokerResponse.problems:type_name -> thalweg.v1.Problem
-	5,  // 8: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
-	15, // 9: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
-	12, // 10: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
-	1,  // 11: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
-	8,  // 12: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
-	11, // 13: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
-	13, // 14: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
-	2,  // 15: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
-	9,  // 16: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
-	12, // 17: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
-	14, // 18: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
-	15, // [15:19] is the sub-list for method output_type
-	11, // [11:15] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	13, // 8: thalweg.v1.DescribeUsageResponse.brokers:type_name -> thalweg.v1.BrokerUsage
+	19, // 9: thalweg.v1.BrokerUsage.error:type_name -> thalweg.v1.Error
+	14, // 10: thalweg.v1.BrokerUsage.topics:type_name -> thalweg.v1.Usage
+	14, // 11: thalweg.v1.BrokerUsage.total:type_name -> thalweg.v1.Usage
+	9,  // 12: thalweg.v1.BrokerUsage.broker:type_name -> thalweg.v1.DescribeBrokerResponse
+	5,  // 13: thalweg.v1.MetadataResponse.brokers:type_name -> thalweg.v1.Broker
+	20, // 14: thalweg.v1.MetadataResponse.topics:type_name -> thalweg.v1.DescribeTopicResult
+	16, // 15: thalweg.v1.WatchMetadataResponse.metadata:type_name -> thalweg.v1.MetadataResponse
+	1,  // 16: thalweg.v1.ClusterService.DescribeCluster:input_type -> thalweg.v1.DescribeClusterRequest
+	8,  // 17: thalweg.v1.ClusterService.DescribeBroker:input_type -> thalweg.v1.DescribeBrokerRequest
+	11, // 18: thalweg.v1.ClusterService.DescribeUsage:input_type -> thalweg.v1.DescribeUsageRequest
+	15, // 19: thalweg.v1.ClusterService.Metadata:input_type -> thalweg.v1.MetadataRequest
+	17, // 20: thalweg.v1.ClusterService.WatchMetadata:input_type -> thalweg.v1.WatchMetadataRequest
+	2,  // 21: thalweg.v1.ClusterService.DescribeCluster:output_type -> thalweg.v1.DescribeClusterResponse
+	9,  // 22: thalweg.v1.ClusterService.DescribeBroker:output_type -> thalweg.v1.DescribeBrokerResponse
+	12, // 23: thalweg.v1.ClusterService.DescribeUsage:output_type -> thalweg.v1.DescribeUsageResponse
+	16, // 24: thalweg.v1.ClusterService.Metadata:output_type -> thalweg.v1.MetadataResponse
+	18, // 25: thalweg.v1.ClusterService.WatchMetadata:output_type -> thalweg.v1.WatchMetadataResponse
+	21, // [21:26] is the sub-list for method output_type
+	16, // [16:21] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_cluster_proto_init() }
@@ -1426,13 +1765,14 @@ func file_thalweg_v1_cluster_proto_init() {
 		return
 	}
 	file_thalweg_v1_admin_proto_init()
+	file_thalweg_v1_common_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_cluster_proto_rawDesc), len(file_thalweg_v1_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

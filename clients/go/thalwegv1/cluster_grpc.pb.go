@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	ClusterService_DescribeCluster_FullMethodName = "/thalweg.v1.ClusterService/DescribeCluster"
 	ClusterService_DescribeBroker_FullMethodName  = "/thalweg.v1.ClusterService/DescribeBroker"
+	ClusterService_DescribeUsage_FullMethodName   = "/thalweg.v1.ClusterService/DescribeUsage"
 	ClusterService_Metadata_FullMethodName        = "/thalweg.v1.ClusterService/Metadata"
 	ClusterService_WatchMetadata_FullMethodName   = "/thalweg.v1.ClusterService/WatchMetadata"
 )
@@ -35,6 +36,8 @@ type ClusterServiceClient interface {
 	DescribeCluster(ctx context.Context, in *DescribeClusterRequest, opts ...grpc.CallOption) (*DescribeClusterResponse, error)
 	// Describes the broker that answers: version, resources, log directories.
 	DescribeBroker(ctx context.Context, in *DescribeBrokerRequest, opts ...grpc.CallOption) (*DescribeBrokerResponse, error)
+	// Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
+	DescribeUsage(ctx context.Context, in *DescribeUsageRequest, opts ...grpc.CallOption) (*DescribeUsageResponse, error)
 	// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
 	// the leaders.
 	Metadata(ctx context.Context, in *MetadataRequest, opts ...grpc.CallOption) (*MetadataResponse, error)
@@ -64,6 +67,16 @@ func (c *clusterServiceClient) DescribeBroker(ctx context.Context, in *DescribeB
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeBrokerResponse)
 	err := c.cc.Invoke(ctx, ClusterService_DescribeBroker_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) DescribeUsage(ctx context.Context, in *DescribeUsageRequest, opts ...grpc.CallOption) (*DescribeUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeUsageResponse)
+	err := c.cc.Invoke(ctx, ClusterService_DescribeUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -109,6 +122,8 @@ type ClusterServiceServer interface {
 	DescribeCluster(context.Context, *DescribeClusterRequest) (*DescribeClusterResponse, error)
 	// Describes the broker that answers: version, resources, log directories.
 	DescribeBroker(context.Context, *DescribeBrokerRequest) (*DescribeBrokerResponse, error)
+	// Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
+	DescribeUsage(context.Context, *DescribeUsageRequest) (*DescribeUsageResponse, error)
 	// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
 	// the leaders.
 	Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error)
@@ -129,6 +144,9 @@ func (UnimplementedClusterServiceServer) DescribeCluster(context.Context, *Descr
 }
 func (UnimplementedClusterServiceServer) DescribeBroker(context.Context, *DescribeBrokerRequest) (*DescribeBrokerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeBroker not implemented")
+}
+func (UnimplementedClusterServiceServer) DescribeUsage(context.Context, *DescribeUsageRequest) (*DescribeUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeUsage not implemented")
 }
 func (UnimplementedClusterServiceServer) Metadata(context.Context, *MetadataRequest) (*MetadataResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Metadata not implemented")
@@ -193,6 +211,24 @@ func _ClusterService_DescribeBroker_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_DescribeUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).DescribeUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_DescribeUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).DescribeUsage(ctx, req.(*DescribeUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_Metadata_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(MetadataRequest)
 	if err := dec(in); err != nil {
@@ -236,6 +272,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeBroker",
 			Handler:    _ClusterService_DescribeBroker_Handler,
+		},
+		{
+			MethodName: "DescribeUsage",
+			Handler:    _ClusterService_DescribeUsage_Handler,
 		},
 		{
 			MethodName: "Metadata",

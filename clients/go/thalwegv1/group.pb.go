@@ -3019,7 +3019,15 @@ type ListGroupsRequest struct {
 	States []GroupState `protobuf:"varint,1,rep,packed,name=states,proto3,enum=thalweg.v1.GroupState" json:"states,omitempty"`
 	// Whether to answer although the coordinators cannot serve some shards within 10 seconds. The
 	// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
-	AllowPartial  bool `protobuf:"varint,2,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
+	AllowPartial bool `protobuf:"varint,2,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
+	// Only list groups that have a committed offset or an assigned partition of this topic; empty: all groups.
+	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only list groups whose ids contain this text, in capital or small letters.
+	IdContains string `protobuf:"bytes,4,opt,name=id_contains,json=idContains,proto3" json:"id_contains,omitempty"`
+	// The number of groups on a page. 0: all groups.
+	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous page; empty for the first page.
+	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3068,6 +3076,34 @@ func (x *ListGroupsRequest) GetAllowPartial() bool {
 	return false
 }
 
+func (x *ListGroupsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetIdContains() string {
+	if x != nil {
+		return x.IdContains
+	}
+	return ""
+}
+
+func (x *ListGroupsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGroupsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 // The groups.
 type ListGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3075,6 +3111,8 @@ type ListGroupsResponse struct {
 	Groups []*ListedGroup `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// With allow_partial: the partitions of __consumer_offsets whose groups are missing.
 	MissingShards []int32 `protobuf:"varint,2,rep,packed,name=missing_shards,json=missingShards,proto3" json:"missing_shards,omitempty"`
+	// The page_token of the next page; empty on the last page.
+	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3121,6 +3159,13 @@ func (x *ListGroupsResponse) GetMissingShards() []int32 {
 		return x.MissingShards
 	}
 	return nil
+}
+
+func (x *ListGroupsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
 }
 
 // An entry in the list of groups.
@@ -3635,7 +3680,9 @@ type GroupPartition struct {
 	// The member that has the partition; empty: no member has it.
 	MemberId string `protobuf:"bytes,6,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// The text that was committed with the offset.
-	Metadata      string `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata string `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// The time of the commit, in milliseconds since the Unix epoch; absent: no committed offset.
+	CommittedAtMs *int64 `protobuf:"varint,8,opt,name=committed_at_ms,json=committedAtMs,proto3,oneof" json:"committed_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3717,6 +3764,13 @@ func (x *GroupPartition) GetMetadata() string {
 		return x.Metadata
 	}
 	return ""
+}
+
+func (x *GroupPartition) GetCommittedAtMs() int64 {
+	if x != nil && x.CommittedAtMs != nil {
+		return *x.CommittedAtMs
+	}
+	return 0
 }
 
 // The groups to delete.
@@ -4432,13 +4486,20 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x04 \x01(\x05H\x00R\vleaderEpoch\x88\x01\x01\x12\x1a\n" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12&\n" +
 	"\x0fcommitted_at_ms\x18\x06 \x01(\x03R\rcommittedAtMsB\x0f\n" +
-	"\r_leader_epoch\"h\n" +
+	"\r_leader_epoch\"\xdb\x01\n" +
 	"\x11ListGroupsRequest\x12.\n" +
 	"\x06states\x18\x01 \x03(\x0e2\x16.thalweg.v1.GroupStateR\x06states\x12#\n" +
-	"\rallow_partial\x18\x02 \x01(\bR\fallowPartial\"l\n" +
+	"\rallow_partial\x18\x02 \x01(\bR\fallowPartial\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x1f\n" +
+	"\vid_contains\x18\x04 \x01(\tR\n" +
+	"idContains\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\"\x94\x01\n" +
 	"\x12ListGroupsResponse\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.thalweg.v1.ListedGroupR\x06groups\x12%\n" +
-	"\x0emissing_shards\x18\x02 \x03(\x05R\rmissingShards\"\x95\x01\n" +
+	"\x0emissing_shards\x18\x02 \x03(\x05R\rmissingShards\x12&\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x95\x01\n" +
 	"\vListedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x18\n" +
@@ -4480,7 +4541,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\x16subscription_truncated\x18\t \x01(\bR\x15subscriptionTruncated\x12)\n" +
 	"\x10classic_metadata\x18\n" +
 	" \x01(\fR\x0fclassicMetadata\x12-\n" +
-	"\x12classic_assignment\x18\v \x01(\fR\x11classicAssignment\"\x9f\x02\n" +
+	"\x12classic_assignment\x18\v \x01(\fR\x11classicAssignment\"\xe0\x02\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12.\n" +
@@ -4488,10 +4549,12 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\x0elog_end_offset\x18\x04 \x01(\x03H\x01R\flogEndOffset\x88\x01\x01\x12\x15\n" +
 	"\x03lag\x18\x05 \x01(\x03H\x02R\x03lag\x88\x01\x01\x12\x1b\n" +
 	"\tmember_id\x18\x06 \x01(\tR\bmemberId\x12\x1a\n" +
-	"\bmetadata\x18\a \x01(\tR\bmetadataB\x13\n" +
+	"\bmetadata\x18\a \x01(\tR\bmetadata\x12+\n" +
+	"\x0fcommitted_at_ms\x18\b \x01(\x03H\x03R\rcommittedAtMs\x88\x01\x01B\x13\n" +
 	"\x11_committed_offsetB\x11\n" +
 	"\x0f_log_end_offsetB\x06\n" +
-	"\x04_lag\"2\n" +
+	"\x04_lagB\x12\n" +
+	"\x10_committed_at_ms\"2\n" +
 	"\x13DeleteGroupsRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\tR\bgroupIds\"I\n" +
 	"\x14DeleteGroupsResponse\x121\n" +

@@ -15,6 +15,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::DescribeProducersRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DescribeTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "names", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DescribeTransactionsRequest>() { const FIELDS: &[Field] = &[counted(1, "transactional_ids", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::DescribeUsageRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ElectLeadersRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchOffsetsRequest>() { const FIELDS: &[Field] = &[counted(4, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }

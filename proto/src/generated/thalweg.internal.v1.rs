@@ -4367,6 +4367,20 @@ pub mod raft_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// What to measure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeOwnUsageRequest {
+    /// The client's request.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<super::super::v1::DescribeUsageRequest>,
+}
+/// The usage on one broker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeOwnUsageResponse {
+    /// The usage, without the broker's id.
+    #[prost(message, optional, tag = "1")]
+    pub usage: ::core::option::Option<super::super::v1::BrokerUsage>,
+}
 /// Has no options.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeProblemsRequest {}
@@ -4783,6 +4797,36 @@ pub mod replication_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the usage on the broker that answers. Called by another broker that serves DescribeUsage.
+        pub async fn describe_own_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeOwnUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOwnUsageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ReplicationService/DescribeOwnUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ReplicationService",
+                        "DescribeOwnUsage",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4826,6 +4870,14 @@ pub mod replication_service_server {
             request: tonic::Request<super::DescribeProblemsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeProblemsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the usage on the broker that answers. Called by another broker that serves DescribeUsage.
+        async fn describe_own_usage(
+            &self,
+            request: tonic::Request<super::DescribeOwnUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeOwnUsageResponse>,
             tonic::Status,
         >;
     }
@@ -5039,6 +5091,55 @@ pub mod replication_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeProblemsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.ReplicationService/DescribeOwnUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeOwnUsageSvc<T: ReplicationService>(pub Arc<T>);
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::UnaryService<super::DescribeOwnUsageRequest>
+                    for DescribeOwnUsageSvc<T> {
+                        type Response = super::DescribeOwnUsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeOwnUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReplicationService>::describe_own_usage(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeOwnUsageSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -5024,6 +5024,12 @@ pub struct ListTopicsRequest {
     /// Whether to include internal topics. Their names begin with "__".
     #[prost(bool, tag = "3")]
     pub include_internal: bool,
+    /// Only list topics whose names contain this text, in capital or small letters.
+    #[prost(string, tag = "4")]
+    pub name_contains: ::prost::alloc::string::String,
+    /// Only list topics with a partition that has no leader, or has a replica that is not in sync.
+    #[prost(bool, tag = "5")]
+    pub only_unhealthy: bool,
 }
 /// One page of topics, ordered by name.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7839,6 +7845,75 @@ pub struct LogDirectory {
     /// Why the directory is out of service; empty if it is in service.
     #[prost(string, tag = "6")]
     pub failure: ::prost::alloc::string::String,
+    /// The size of the file system, in bytes; 0 if it is not known.
+    #[prost(uint64, tag = "7")]
+    pub capacity_bytes: u64,
+}
+/// What to measure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeUsageRequest {
+    /// The topic names, at most 1,000.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to return each broker's description, and the sum of all its topics. This needs the right to describe
+    /// the cluster.
+    #[prost(bool, tag = "2")]
+    pub include_brokers: bool,
+}
+/// The usage on each broker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeUsageResponse {
+    /// The brokers that are not fenced, by id.
+    #[prost(message, repeated, tag = "1")]
+    pub brokers: ::prost::alloc::vec::Vec<BrokerUsage>,
+}
+/// The usage on one broker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BrokerUsage {
+    /// The broker's id.
+    #[prost(int32, tag = "1")]
+    pub broker_id: i32,
+    /// Why the broker has not answered. The other fields are then not set.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+    /// Those of the named topics that have a replica on the broker, ordered by name.
+    #[prost(message, repeated, tag = "3")]
+    pub topics: ::prost::alloc::vec::Vec<Usage>,
+    /// With include_brokers: the sum of all topics that are not internal.
+    #[prost(message, optional, tag = "4")]
+    pub total: ::core::option::Option<Usage>,
+    /// With include_brokers: the broker's description.
+    #[prost(message, optional, tag = "5")]
+    pub broker: ::core::option::Option<DescribeBrokerResponse>,
+}
+/// The partitions of a topic on one broker. The counters of traffic begin at 0 when the broker opens a replica, so
+/// their sum can fall.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Usage {
+    /// The topic's name; empty in a sum.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The number of partitions that the broker leads.
+    #[prost(uint32, tag = "2")]
+    pub led_partitions: u32,
+    /// The size of these partitions, in bytes.
+    #[prost(uint64, tag = "3")]
+    pub log_bytes: u64,
+    /// The number of their offsets. Markers, aborted records and records that compaction has removed count too.
+    #[prost(uint64, tag = "4")]
+    pub offsets: u64,
+    /// Records that producers have written.
+    #[prost(uint64, tag = "5")]
+    pub records_in: u64,
+    /// Bytes that producers have written, as stored.
+    #[prost(uint64, tag = "6")]
+    pub bytes_in: u64,
+    /// Records that consumers have read.
+    #[prost(uint64, tag = "7")]
+    pub records_out: u64,
+    /// Bytes that consumers have read.
+    #[prost(uint64, tag = "8")]
+    pub bytes_out: u64,
 }
 /// The topics whose metadata is requested.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8077,6 +8152,31 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeBroker"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
+        pub async fn describe_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeUsageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ClusterService/DescribeUsage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ClusterService", "DescribeUsage"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
         /// the leaders.
         pub async fn metadata(
@@ -8157,6 +8257,14 @@ pub mod cluster_service_server {
             request: tonic::Request<super::DescribeBrokerRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeBrokerResponse>,
+            tonic::Status,
+        >;
+        /// Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
+        async fn describe_usage(
+            &self,
+            request: tonic::Request<super::DescribeUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeUsageResponse>,
             tonic::Status,
         >;
         /// Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to
@@ -8337,6 +8445,51 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeBrokerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.ClusterService/DescribeUsage" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeUsageSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DescribeUsageRequest>
+                    for DescribeUsageSvc<T> {
+                        type Response = super::DescribeUsageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeUsageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::describe_usage(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeUsageSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9161,6 +9314,18 @@ pub struct ListGroupsRequest {
     /// answer then has `missing_shards`. Default: the call fails with COORDINATOR_NOT_AVAILABLE.
     #[prost(bool, tag = "2")]
     pub allow_partial: bool,
+    /// Only list groups that have a committed offset or an assigned partition of this topic; empty: all groups.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only list groups whose ids contain this text, in capital or small letters.
+    #[prost(string, tag = "4")]
+    pub id_contains: ::prost::alloc::string::String,
+    /// The number of groups on a page. 0: all groups.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+    /// The next_page_token of the previous page; empty for the first page.
+    #[prost(string, tag = "6")]
+    pub page_token: ::prost::alloc::string::String,
 }
 /// The groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9171,6 +9336,9 @@ pub struct ListGroupsResponse {
     /// With allow_partial: the partitions of __consumer_offsets whose groups are missing.
     #[prost(int32, repeated, tag = "2")]
     pub missing_shards: ::prost::alloc::vec::Vec<i32>,
+    /// The page_token of the next page; empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
 }
 /// An entry in the list of groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9314,6 +9482,9 @@ pub struct GroupPartition {
     /// The text that was committed with the offset.
     #[prost(string, tag = "7")]
     pub metadata: ::prost::alloc::string::String,
+    /// The time of the commit, in milliseconds since the Unix epoch; absent: no committed offset.
+    #[prost(int64, optional, tag = "8")]
+    pub committed_at_ms: ::core::option::Option<i64>,
 }
 /// The groups to delete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -62,6 +62,20 @@ pub struct BrokerConfig {
     pub access: AccessConfig,
     /// The port for Kafka's protocol. Default: there is none.
     pub kafka: Option<KafkaConfig>,
+    /// The port for the web console and the HTTP API. Default: there is none.
+    pub http: Option<HttpConfig>,
+}
+
+/// A port for the web console and the HTTP API.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HttpConfig {
+    /// The address to listen on. Port 0 takes a free port.
+    pub listen: SocketAddr,
+    /// Whether a free port is taken if that of `listen` is in use.
+    pub or_free_port: bool,
+    /// The host names that requests may have, besides IP addresses, `localhost` and the advertised host. `*` allows
+    /// all.
+    pub hosts: Vec<String>,
 }
 
 /// A port for Kafka's protocol.
@@ -95,7 +109,8 @@ impl BrokerConfig {
     pub fn security_warnings(&self) -> Vec<&'static str> {
         let mut ports = [self.listen, self.internal_listen]
             .into_iter()
-            .chain(self.kafka.iter().flat_map(KafkaConfig::ports).map(|(listen, _)| listen));
+            .chain(self.kafka.iter().flat_map(KafkaConfig::ports).map(|(listen, _)| listen))
+            .chain(self.http.iter().map(|http| http.listen));
         if ports.all(|port| port.ip().is_loopback()) {
             return Vec::new();
         }
@@ -134,6 +149,7 @@ impl BrokerConfig {
             tls: None,
             access: AccessConfig::default(),
             kafka: None,
+            http: None,
         }
     }
 

@@ -84,6 +84,10 @@ fn described(found: &TopicImage) -> v1::DescribeTopicResult {
     v1::DescribeTopicResult { name: found.name.to_string(), topic: Some(topic(found)), error: None }
 }
 
+fn is_unhealthy(topic: &TopicImage) -> bool {
+    topic.partitions.iter().any(|partition| !partition.is_online() || partition.is_under_replicated())
+}
+
 /// Lists one page of the topics that `may_see` selects.
 pub fn list(
     image: &MetadataImage,
@@ -101,9 +105,12 @@ pub fn list(
     if !request.page_token.is_empty() && TopicName::new(&request.page_token).is_err() {
         return Err(ApiError::invalid("page_token", "must be the next_page_token of an earlier answer"));
     }
+    let wanted = request.name_contains.to_ascii_lowercase();
     let mut rest = image
         .topics_after(&request.page_token)
         .filter(|topic| request.include_internal || !topic.internal)
+        .filter(|topic| wanted.is_empty() || topic.name.as_str().to_ascii_lowercase().contains(&wanted))
+        .filter(|topic| !request.only_unhealthy || is_unhealthy(topic))
         .filter(|topic| may_see(topic.name.as_str()))
         .peekable();
     let topics: Vec<_> = rest

@@ -2,6 +2,7 @@
 //! (`thalweg-partition`).
 //!
 //! ```text
+//!   thalweg-http ─► grpc
 //!   grpc, kafka (decode, encode)─► operations (rights, audit)
 //!                                    ├─► produce, read ─► thalweg-partition (replicas, replication, logs)
 //!                                    ├─► forward (to the leaders of partitions on other brokers)
@@ -42,6 +43,7 @@ mod stopping;
 mod trace;
 mod transaction;
 mod unreachable_brokers;
+mod usage;
 mod warnings;
 
 pub use access::{AccessConfig, AccessMode, SecretHash};
@@ -49,6 +51,7 @@ pub use broker::{
     Broker, BrokerError, BrokerHandle, BrokerSeams, Port, ServeError, StartError, WallClock, serve,
 };
 pub use config::{
-    BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, KafkaConfig, ReplicationConfig,
+    BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, HttpConfig, KafkaConfig,
+    ReplicationConfig,
 };
 pub use thalweg_partition::replicas;

@@ -24,6 +24,8 @@ pub struct Local {
     pub controller: Arc<ControllerLink>,
     /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
     pub answers: Arc<ByteBudget>,
+    /// The memory of writes that wait for their acknowledgement.
+    pub in_flight: Arc<ByteBudget>,
     /// When the certificates of controllers and coordinators end.
     pub other_certificates: OtherCertificates,
 }

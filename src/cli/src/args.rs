@@ -157,7 +157,20 @@ pub enum TopicCommand {
     },
     /// List the topics
     #[command(visible_alias = "ls")]
-    List,
+    List {
+        /// Show only topics whose names contain this text
+        #[arg(long, env = "THALWEG_TOPIC_SEARCH", value_name = "TEXT")]
+        search: Option<String>,
+        /// Show only topics with a partition that is offline or under-replicated, internal topics too
+        #[arg(long, env = "THALWEG_UNHEALTHY", value_parser = FalseyValueParser::new())]
+        unhealthy: bool,
+    },
+    /// Show the sizes of topics, and how much is written and read in one second
+    Usage {
+        /// Names of the topics [default: all topics]
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+    },
     /// Show the partitions of topics, with their leaders, replicas, ISR, offsets and sizes
     Describe {
         /// Names of the topics [default: all topics]

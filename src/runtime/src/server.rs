@@ -21,6 +21,7 @@ mod preface;
 pub(crate) mod refusals;
 mod routes;
 pub(crate) mod unread;
+mod web;
 mod windows;
 
 pub use addresses::OpenHandshake;
@@ -39,4 +40,5 @@ pub use health::HealthHandle;
 pub use log_limit::LogLimit;
 pub use plain::{Accepted, serve_connections};
 pub use routes::Routes;
+pub use web::{Calls, WebFront};
 pub use windows::MIN_CONNECTION_WINDOW;

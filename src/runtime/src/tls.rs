@@ -58,6 +58,8 @@ pub struct PortTls {
 enum PortKind {
     /// Clients, over gRPC.
     Public,
+    /// Browsers and other clients, over HTTP/1.1 or HTTP/2.
+    Web,
     /// Other servers, over gRPC.
     Internal,
     /// Prometheus, health probes and operators, over HTTP/1.1 or HTTP/2.
@@ -128,6 +130,11 @@ impl ServerTls {
         self.port(PortKind::Public)
     }
 
+    /// The settings of a port for browsers. It asks nobody for a certificate.
+    pub fn web_port(&self) -> PortTls {
+        self.port(PortKind::Web)
+    }
+
     /// The settings of a port for other servers.
     pub fn internal_port(&self) -> PortTls {
         self.port(PortKind::Internal)
@@ -167,7 +174,7 @@ impl PortTls {
         }
         let only_servers = self.kind == PortKind::Internal && self.server.is_required;
         let accepted = match self.kind {
-            PortKind::Metrics => self.server.tls.accept_http(io).await,
+            PortKind::Metrics | PortKind::Web => self.server.tls.accept_http(io).await,
             PortKind::Public => self.server.tls.accept_client(io, self.asks_clients).await,
             PortKind::Internal => self.server.tls.accept(io, only_servers).await,
         };

@@ -251,7 +251,11 @@ async fn a_restored_topic_learns_the_outcome_that_it_has_missed_in_a_shared_epoc
 }
 
 /// Sends an abort marker to partition 0 of `t`, as a late call of the coordinator would.
-async fn send_late_marker(cluster: &mut Cluster, (_, producer_id, epoch): kafka::Transactional<'_>, number: i32) {
+async fn send_late_marker(
+    cluster: &mut Cluster,
+    (_, producer_id, epoch): kafka::Transactional<'_>,
+    number: i32,
+) {
     let marker = internal::TransactionMarker {
         producer_id,
         producer_epoch: epoch.into(),
@@ -290,7 +294,9 @@ async fn a_marker_that_a_partition_has_missed_does_not_end_the_next_transaction_
     send_late_marker(&mut cluster, producer.who, missed).await;
     assert_eq!(producer.end(true).await, 0);
     let read = ["consume", "t", "--from-beginning", "--until-end", "--isolation", "read_committed"];
-    eventually("both records are committed", || (cluster.cli(&read).run().text() == "one\ntwo\n").then_some(()));
+    eventually("both records are committed", || {
+        (cluster.cli(&read).run().text() == "one\ntwo\n").then_some(())
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

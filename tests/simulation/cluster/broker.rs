@@ -22,6 +22,8 @@ use tokio::time::sleep;
 pub const PUBLIC_PORT: u16 = 9092;
 /// Port for clients with Kafka's protocol.
 pub const KAFKA_PORT: u16 = 9094;
+/// Port for clients of the HTTP API. A broker has it together with that for Kafka's protocol.
+pub const HTTP_PORT: u16 = 9095;
 /// Port for other services.
 pub const INTERNAL_PORT: u16 = 9093;
 /// Time until a process that has ended by itself is started again, as a cluster manager does.
@@ -157,6 +159,7 @@ impl BrokerNode {
         };
         let seams = BrokerSeams {
             kafka: if self.has_kafka { vec![port(KAFKA_PORT).await?] } else { Vec::new() },
+            http: if self.has_kafka { Some(port(HTTP_PORT).await?) } else { None },
             clock: Arc::new(self.clock.clone()),
             storage: Arc::new(self.disk()),
             dialer: net::dialer(),

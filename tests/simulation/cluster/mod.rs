@@ -294,6 +294,10 @@ impl Work {
                 workload::watch_classic_group(&run_state, &bootstrap);
             }
             others.extend(workload::kafka::start(&run_state, brokers, has_group, transactions));
+            let with_port =
+                |kafka: &String| Some(format!("{}:{}", kafka.rsplit_once(':')?.0, broker::HTTP_PORT));
+            let brokers = brokers.iter().filter_map(with_port).collect();
+            others.push(tokio::task::spawn_local(workload::http::produce(Rc::clone(&run_state), brokers)));
         }
         if recreated_topic {
             let (run_state, bootstrap) = (|| Rc::clone(&run_state), || bootstrap.clone());

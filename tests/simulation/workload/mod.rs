@@ -4,6 +4,7 @@ mod admin;
 mod api;
 mod drain;
 mod group;
+pub mod http;
 pub mod kafka;
 mod produce;
 pub mod read;

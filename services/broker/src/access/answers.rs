@@ -34,10 +34,11 @@ complete! {
     DescribeProducersResponse, CreateTokenResponse, ListTokensResponse, DeleteTokenResponse, AddAccessRulesResponse,
     RemoveAccessRulesResponse, ListAccessRulesResponse, AlterRolesResponse, ListRolesResponse, CheckAccessResponse,
     DescribeCallerResponse, SetQuotaResponse, ListQuotasResponse, CreateUserResponse, ListUsersResponse,
-    SetPasswordResponse, DeleteUserResponse, LogoutResponse,
-    // The operation leaves out topics that the caller may not see: that changes the pages, or depends on the request.
+    SetPasswordResponse, DeleteUserResponse, LogoutResponse, DescribeUsageResponse,
+    // The operation leaves out what the caller may not see: that changes the pages, or depends on the request.
     MetadataResponse,
     ListTopicsResponse,
+    ListGroupsResponse,
 }
 
 impl FilteredAnswer for thalweg_proto::internal::v1::ClassicReply {}
@@ -89,13 +90,6 @@ impl FilteredAnswer for v1::DescribeTopicsResponse {
     /// If the request has named topics, the caller may see them.
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         filter_topics(access, &mut self.results, false);
-        Ok(())
-    }
-}
-
-impl FilteredAnswer for v1::ListGroupsResponse {
-    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
-        self.groups.retain(|group| access.may(Describe, Resource::group(&group.group_id)));
         Ok(())
     }
 }

@@ -110,7 +110,7 @@ macro_rules! of_everyone {
 }
 
 of_everyone! {
-    DescribeClusterRequest, MetadataRequest, WatchMetadataRequest, ListTopicsRequest, ListGroupsRequest,
+    DescribeClusterRequest, MetadataRequest, WatchMetadataRequest, ListTopicsRequest,
     ListTransactionsRequest, DescribeCallerRequest
 }
 
@@ -137,6 +137,10 @@ by_name! {
     };
     DeleteTopicsRequest, !self.validate_only, |self, access| topics(access, Delete, &self.names);
     DescribeTopicsRequest, false, |self, access| topics(access, Describe, &self.names);
+    DescribeUsageRequest, false, |self, access| {
+        topics(access, Describe, &self.topics)?;
+        if self.include_brokers { access.check(Describe, Resource::CLUSTER) } else { Ok(()) }
+    };
     CreatePartitionsRequest, !self.validate_only, |self, access| access.check(Alter, Resource::topic(&self.topic));
     DescribeConfigsRequest, false, |self, access| match self.topic.as_str() {
         // The defaults.
@@ -188,6 +192,7 @@ by_name! {
         topics(access, Read, self.offsets.iter().map(|offset| &offset.topic))
     };
     FetchOffsetsRequest, false, |self, access| access.check(Describe, Resource::group(&self.group_id));
+    ListGroupsRequest, false, |self, access| topics(access, Describe, Some(&self.topic).filter(|name| !name.is_empty()));
     DescribeGroupsRequest, false, |self, access| groups(access, Describe, &self.group_ids);
     DeleteGroupsRequest, true, |self, access| groups(access, Delete, &self.group_ids);
     DeleteOffsetsRequest, true, |self, access| access.check(Delete, Resource::group(&self.group_id));

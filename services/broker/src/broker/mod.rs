@@ -39,8 +39,9 @@ pub struct BrokerHandle {
     listen: SocketAddr,
     internal_listen: SocketAddr,
     kafka_listen: Option<SocketAddr>,
+    http_listen: Option<SocketAddr>,
     parts: Arc<Parts>,
-    calls: [(&'static str, CallMetrics); 2],
+    calls: Vec<(&'static str, CallMetrics)>,
     supervisor: Supervisor,
 }
 
@@ -108,6 +109,11 @@ impl BrokerHandle {
     /// The address of the port for Kafka's protocol, if it is open.
     pub fn kafka_listen_addr(&self) -> Option<SocketAddr> {
         self.kafka_listen
+    }
+
+    /// The address of the port for the web console and the HTTP API, if it is open.
+    pub fn http_listen_addr(&self) -> Option<SocketAddr> {
+        self.http_listen
     }
 
     /// The address that clients connect to.

@@ -94,6 +94,7 @@ impl Parts {
             engine: Arc::clone(&engine),
             controller,
             answers: Arc::clone(&answers),
+            in_flight: ByteBudget::new(config.limits.in_flight_bytes),
             other_certificates: Default::default(),
         });
         let coordinators =
@@ -113,7 +114,7 @@ impl Parts {
         let writes = Arc::new(Writes {
             config: Arc::clone(&config),
             engine: Arc::clone(&engine),
-            in_flight: ByteBudget::new(config.limits.in_flight_bytes),
+            in_flight: Arc::clone(&local.in_flight),
             access: Arc::clone(&access),
             transactions: Arc::clone(&transactions),
             leases: Default::default(),

@@ -1,7 +1,7 @@
 //! The clock, disks and network of a broker. A simulation replaces them with its own.
 
 use crate::access::AccessMode;
-use crate::config::{BrokerConfig, KafkaConfig};
+use crate::config::{BrokerConfig, HttpConfig, KafkaConfig};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub struct BrokerSeams {
     pub internal: Port,
     /// The ports for Kafka's protocol that the configuration has. The external one is the second.
     pub kafka: Vec<Port>,
+    /// The port for HTTP, if the configuration has one.
+    pub http: Option<Port>,
     /// How the logs are synced. With [`CommitMode::Manual`] the broker runs the committers in a task, so that
     /// a simulation decides when they run.
     pub commit_mode: CommitMode,
@@ -48,6 +50,19 @@ impl Port {
         let address = listener.local_addr().map_err(StartError::Address)?;
         Ok(Port { incoming: Incoming::from_listener(listener, nodelay).with_tls(tls), address })
     }
+
+    /// Like [`Port::listen`]. With `or_free_port`, takes a free port if that fails.
+    fn listen_or(
+        address: SocketAddr,
+        or_free_port: bool,
+        nodelay: bool,
+        tls: Option<PortTls>,
+    ) -> Result<Port, StartError> {
+        match Port::listen(address, nodelay, tls.clone()) {
+            Err(_) if or_free_port => Port::listen(SocketAddr::new(address.ip(), 0), nodelay, tls),
+            listening => listening,
+        }
+    }
 }
 
 impl BrokerSeams {
@@ -62,11 +77,9 @@ impl BrokerSeams {
         let checks_access = config.access.mode != AccessMode::Off;
         let public_tls = tls.map(|tls| tls.public_port().asking_clients(checks_access));
         let or_free_port = config.kafka.as_ref().is_some_and(|kafka| kafka.or_free_port);
-        let kafka_port = |(address, _): (SocketAddr, _)| {
-            let listen = |address| Port::listen(address, nodelay, public_tls.clone());
-            listen(address).or_else(|error| {
-                if or_free_port { listen(SocketAddr::new(address.ip(), 0)) } else { Err(error) }
-            })
+        let kafka_port = |(address, _)| Port::listen_or(address, or_free_port, nodelay, public_tls.clone());
+        let http_port = |http: &HttpConfig| {
+            Port::listen_or(http.listen, http.or_free_port, nodelay, tls.map(ServerTls::web_port))
         };
         Ok(BrokerSeams {
             clock,
@@ -80,6 +93,7 @@ impl BrokerSeams {
                 .flat_map(KafkaConfig::ports)
                 .map(kafka_port)
                 .collect::<Result<_, _>>()?,
+            http: config.http.as_ref().map(http_port).transpose()?,
             commit_mode: CommitMode::Threads,
         })
     }

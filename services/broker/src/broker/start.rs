@@ -55,7 +55,7 @@ async fn start_with(
 ) -> Result<BrokerHandle, StartError> {
     let shutdown = supervisor.shutdown().clone();
     let deadline = Instant::now() + config.intervals.start;
-    let BrokerSeams { clock, storage, dialer, public, internal, kafka, commit_mode } = seams;
+    let BrokerSeams { clock, storage, dialer, public, internal, kafka, http, commit_mode } = seams;
     let clock = Arc::new(ClusterClock::new(clock));
 
     let link = Arc::new(ControllerLink::new(&config, dialer.clone())?);
@@ -84,7 +84,8 @@ async fn start_with(
         // it.
         () = shutdown.triggered() => return Err(StartError::Stopped),
     };
-    let opened = Opened { cluster_id, dialer, public, internal, kafka, link, metadata, commit_mode, known };
+    let opened =
+        Opened { cluster_id, dialer, public, internal, kafka, http, link, metadata, commit_mode, known };
     let link = Arc::clone(&opened.link);
     let joined =
         join_cluster(config, clock, Arc::clone(&logs), opened, supervisor, controlled_shutdown).await;
@@ -103,6 +104,7 @@ struct Opened {
     public: Port,
     internal: Port,
     kafka: Vec<Port>,
+    http: Option<Port>,
     link: Arc<ControllerLink>,
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
@@ -119,7 +121,8 @@ async fn join_cluster(
 ) -> Result<BrokerHandle, StartError> {
     // The time starts here, because there is no limit on how long a recovery takes.
     let deadline = Instant::now() + config.intervals.start;
-    let Opened { cluster_id, dialer, public, internal, kafka, link, metadata, commit_mode, known } = opened;
+    let Opened { cluster_id, dialer, public, internal, kafka, http, link, metadata, commit_mode, known } =
+        opened;
     let shutdown = supervisor.shutdown().clone();
     if let Some(before) = metadata.snapshot().broker(config.node_id).map(|before| before.epoch) {
         let checked = Arc::clone(&logs);
@@ -202,8 +205,14 @@ async fn join_cluster(
     .await?;
     wait_applied(&parts.engine.replicas, image.version(), &parts.engine.shutdown).await?;
     let server = grpc::public(&parts.operations, &parts.config, &parts.half_received)?;
-    let calls = [("public", server.metrics()), ("internal", internal_calls)];
+    let mut calls = vec![("public", server.metrics()), ("internal", internal_calls)];
     serve(supervisor, "server", server, public, &parts.engine.shutdown);
+    let http_listen = http.as_ref().map(|port| port.address);
+    if let Some(port) = http {
+        let server = grpc::web(&parts, &cluster_id)?;
+        calls.push(("http", server.metrics()));
+        serve(supervisor, "http-server", server, port, &parts.engine.shutdown);
+    }
     for (index, port) in kafka.into_iter().enumerate() {
         let (operations, budget) = (Arc::clone(&parts.operations), Arc::clone(&parts.half_received));
         let server = KafkaPort::new(
@@ -226,7 +235,15 @@ async fn join_cluster(
         tracing::warn!("{warning}");
     }
     tracing::info!(broker = %me, %listen, %internal_listen, partitions = parts.engine.replicas.len(), "broker ready");
-    Ok(BrokerHandle { listen, internal_listen, kafka_listen, parts, calls, supervisor: supervisor.clone() })
+    Ok(BrokerHandle {
+        listen,
+        internal_listen,
+        kafka_listen,
+        http_listen,
+        parts,
+        calls,
+        supervisor: supervisor.clone(),
+    })
 }
 
 /// Starts the background tasks that seldom run, or that leave their work to plain functions.

@@ -6,6 +6,7 @@ use crate::caller::Caller;
 use crate::coordinator::for_each::for_each;
 use crate::coordinator::{all_shards, answer_budget, unexpected_reply};
 use crate::group::Groups;
+use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
@@ -15,6 +16,8 @@ use tonic_prost::prost::Message;
 
 /// The most states that a ListGroups may name.
 const MAX_STATES: usize = 16;
+/// The longest text by which a ListGroups selects, in bytes.
+const MAX_TEXT_BYTES: usize = 1_024;
 
 /// Serves ListGroups. Without `allow_partial`, the answer has the groups of all shards, or the call fails.
 /// Keep the charge as long as the answer.
@@ -28,6 +31,12 @@ pub async fn list(
     if request.states.len() > MAX_STATES || !request.states.iter().all(known) {
         return Err(ApiError::invalid("states", "1 empty, 2 assigning, 3 reconciling, 4 stable"));
     }
+    if request.topic.len() > MAX_TEXT_BYTES || request.id_contains.len() > MAX_TEXT_BYTES {
+        return Err(ApiError::invalid(
+            "id_contains",
+            format!("it and topic have at most {MAX_TEXT_BYTES} bytes"),
+        ));
+    }
     let call = |shards| {
         Call::ListGroups(internal::ListShardGroupsRequest { shards, request: Some(request.clone()) })
     };
@@ -39,10 +48,21 @@ pub async fn list(
             }
         });
     let (mut groups, missing_shards, charge) = listed.await?;
-    groups.sort_by(|a: &v1::ListedGroup, b| a.group_id.cmp(&b.group_id));
+    let wanted = request.id_contains.to_lowercase();
+    groups.retain(|group: &v1::ListedGroup| {
+        group.group_id > request.page_token
+            && (wanted.is_empty() || group.group_id.to_lowercase().contains(&wanted))
+            && caller.access.may(Operation::Describe, Resource::group(&group.group_id))
+    });
+    groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
     // If a shard moved between two answers, both may list its groups.
     groups.dedup_by(|a, b| a.group_id == b.group_id);
-    Ok((v1::ListGroupsResponse { groups, missing_shards }, charge))
+    let mut next_page_token = String::new();
+    if (1..groups.len()).contains(&(request.page_size as usize)) {
+        groups.truncate(request.page_size as usize);
+        next_page_token.extend(groups.last().map(|last| last.group_id.as_str()));
+    }
+    Ok((v1::ListGroupsResponse { groups, missing_shards, next_page_token }, charge))
 }
 
 /// Serves DescribeGroups. If the request names exactly one group, its error is the error of the call. Keep

@@ -18,7 +18,7 @@ mod too_large;
 mod transaction_marker;
 pub mod zero_copy_body;
 
-pub use ports::{internal, public};
+pub use ports::{internal, public, web};
 
 use crate::access::Access;
 use crate::caller::Caller;

@@ -12,6 +12,8 @@ use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::operations::Operations;
 use std::sync::Arc;
+use thalweg_core::ClusterId;
+use thalweg_http::{Front, Settings};
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
@@ -30,6 +32,8 @@ const FORWARDED_CALLS: u32 = 1 << 16;
 const FORWARDED_RESETS: usize = 4_096;
 /// The largest request of a login, in bytes. The broker reads it before it knows the caller.
 const MAX_LOGIN_REQUEST: usize = 4 * 1_024;
+/// The largest body of a request to the HTTP API, in bytes.
+const MAX_HTTP_BODY: usize = 16 << 20;
 
 /// The services of the public port, with health and reflection. Incomplete requests count against `budget`.
 pub fn public(
@@ -54,6 +58,21 @@ pub fn public(
         .service(limits.around(accesses))
         .service(logins.around(login))
         .build()
+}
+
+/// The same services for the HTTP port, behind the front end of `thalweg-http`.
+pub fn web(parts: &Parts, cluster_id: &ClusterId) -> Result<GrpcServer, BuildError> {
+    let config = &parts.config;
+    let advertised = config.advertise.as_deref().and_then(|advertise| Some(advertise.rsplit_once(':')?.0));
+    // A page of another site has no credential, whatever name it uses.
+    let any = parts.operations.access_control().refuses().then_some("*");
+    let named = config.http.iter().flat_map(|http| &http.hosts).map(String::as_str);
+    let front = Front::new(Settings {
+        hosts: named.chain(advertised).chain(any).map(str::to_owned).collect(),
+        cluster_id: cluster_id.to_string(),
+        max_body_bytes: config.limits.max_request_bytes.min(MAX_HTTP_BODY),
+    });
+    Ok(public(&parts.operations, config, &parts.half_received)?.behind("broker-http", Arc::new(front)))
 }
 
 /// What all services of a port limit.

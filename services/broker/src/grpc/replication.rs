@@ -80,6 +80,15 @@ impl ReplicationService for ReplicationHandler {
         Ok(tonic::Response::new(internal::DescribeProblemsResponse { problems, security_warnings }))
     }
 
+    async fn describe_own_usage(
+        &self,
+        request: tonic::Request<internal::DescribeOwnUsageRequest>,
+    ) -> Result<tonic::Response<internal::DescribeOwnUsageResponse>, Status> {
+        let request = request.into_inner().request.unwrap_or_default();
+        let usage = crate::usage::of_broker(Arc::clone(&self.0), request).await?;
+        Ok(tonic::Response::new(internal::DescribeOwnUsageResponse { usage: Some(usage) }))
+    }
+
     async fn read_replica(
         &self,
         request: tonic::Request<internal::ReadReplicaRequest>,

@@ -114,6 +114,7 @@ service!(impl ClusterService {
     unary {
         describe_cluster(v1::DescribeClusterRequest) -> v1::DescribeClusterResponse;
         describe_broker(v1::DescribeBrokerRequest) -> v1::DescribeBrokerResponse;
+        describe_usage(v1::DescribeUsageRequest) -> v1::DescribeUsageResponse;
         metadata(v1::MetadataRequest) -> v1::MetadataResponse;
     }
 

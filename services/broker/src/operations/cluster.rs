@@ -69,10 +69,18 @@ impl Cluster {
     ) -> Result<v1::DescribeBrokerResponse, ApiError> {
         let forwarder = Arc::clone(&self.0);
         // Runs on a blocking thread, because it queries the file systems.
-        let answer = blocking::run(move || broker(&forwarder))
+        let answer = blocking::run(move || describe_this_broker(&forwarder.local))
             .await
             .map_err(|error| errors::internal("the broker could not be described", error))?;
         Ok(answer)
+    }
+
+    pub async fn describe_usage(
+        &self,
+        caller: &Caller,
+        request: v1::DescribeUsageRequest,
+    ) -> Result<v1::DescribeUsageResponse, ApiError> {
+        crate::usage::of_cluster(&self.0, caller, request).await
     }
 
     pub async fn metadata(
@@ -179,8 +187,8 @@ async fn problems(forwarder: &Forwarder, until: Instant) -> (Vec<v1::Problem>, V
     (problems, warnings.into_iter().collect())
 }
 
-fn broker(forwarder: &Forwarder) -> v1::DescribeBrokerResponse {
-    let local = &forwarder.local;
+/// Describes this broker. Blocks, because it queries the file systems.
+pub fn describe_this_broker(local: &Local) -> v1::DescribeBrokerResponse {
     let stats = process_stats();
     let directories = local.engine.replicas.logs().dir_states().into_iter().map(|dir| v1::LogDirectory {
         path: dir.path.display().to_string(),
@@ -188,6 +196,7 @@ fn broker(forwarder: &Forwarder) -> v1::DescribeBrokerResponse {
         partition_count: u32::try_from(dir.logs).unwrap_or(u32::MAX),
         log_bytes: dir.log_bytes,
         available_bytes: dir.available_bytes.unwrap_or(0),
+        capacity_bytes: dir.capacity_bytes.unwrap_or(0),
         failure: dir.failed.unwrap_or_default(),
     });
     v1::DescribeBrokerResponse {
@@ -196,7 +205,7 @@ fn broker(forwarder: &Forwarder) -> v1::DescribeBrokerResponse {
         uptime_ms: u64::try_from(stats.uptime.as_millis()).unwrap_or(u64::MAX),
         cpu_seconds: stats.cpu_seconds,
         resident_bytes: stats.resident_bytes.unwrap_or(0),
-        in_flight_bytes: forwarder.in_flight.used() as u64,
+        in_flight_bytes: local.in_flight.used() as u64,
         partition_count: u32::try_from(local.engine.replicas.len()).unwrap_or(u32::MAX),
         log_directories: directories.collect(),
         process_id: process_id().to_owned(),

@@ -17,6 +17,8 @@ mod table;
 mod transactions;
 mod users;
 
+pub use cluster::describe_this_broker;
+
 use crate::access::{AccessControl, AnyRequest, CheckedRequest, FilteredAnswer, Passwords};
 use crate::byte_budget::Charge;
 use crate::caller::Caller;

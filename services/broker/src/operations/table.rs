@@ -68,6 +68,7 @@ operations! {
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;
+    describe_usage(DescribeUsageRequest) -> DescribeUsageResponse, cluster: Cluster::describe_usage;
     metadata(MetadataRequest) -> MetadataResponse, cluster: Cluster::metadata;
 
     produce(ProduceRequest) -> ProduceResponse, records: Records::produce;

@@ -234,6 +234,7 @@ async fn a_broker_runs_on_the_given_clock_disks_and_network() {
     let storage = GatedStorage::new();
     let seams = BrokerSeams {
         kafka: Vec::new(),
+        http: None,
         clock: Arc::new(WallClock),
         storage: Arc::new(storage.clone()),
         dialer: Dialer::from_fn(move |address| {

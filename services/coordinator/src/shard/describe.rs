@@ -17,10 +17,26 @@ const MAX_TOLD_BYTES: usize = 4 << 20;
 
 impl Shard {
     /// Answered at once, even if the log accepts no writes, so that operators can see the groups then.
-    pub(super) fn list_groups(&mut self, call: CallId, request: &v1::ListGroupsRequest, out: &mut Output) {
+    pub(super) fn list_groups(
+        &mut self,
+        call: CallId,
+        request: &v1::ListGroupsRequest,
+        topics: &dyn ImageTopics,
+        out: &mut Output,
+    ) {
         let wanted =
             |state: v1::GroupState| request.states.is_empty() || request.states.contains(&(state as i32));
-        let listed = self.groups.iter().filter_map(|(id, entry)| {
+        let reads = |id: &GroupId, group: &Group| {
+            let mut read =
+                v1::GroupDescription { partitions: partitions(group, topics), ..Default::default() };
+            if let Some(members) = self.classic_members(id) {
+                super::classic::describe(members, topics, &mut read);
+            }
+            read.partitions.iter().any(|partition| partition.topic == request.topic)
+        };
+        let of_topic =
+            self.groups.iter().filter(|(id, entry)| request.topic.is_empty() || reads(id, &entry.group));
+        let listed = of_topic.filter_map(|(id, entry)| {
             let state = wire::state(entry.state());
             let members =
                 u32::try_from(entry.group.members.len() + entry.classic.member_count()).unwrap_or(u32::MAX);
@@ -188,6 +204,7 @@ fn partitions(group: &Group, topics: &dyn ImageTopics) -> Vec<v1::GroupPartition
             partition: partition.get(),
             committed_offset: Some(offset.offset.get()),
             metadata: offset.metadata.to_string(),
+            committed_at_ms: Some(offset.at.as_millis()),
             ..v1::GroupPartition::default()
         };
         found.insert((name.to_string(), *partition), told);

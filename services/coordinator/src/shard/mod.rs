@@ -187,7 +187,7 @@ impl Shard {
                 self.fetch_offsets(id, request, until, topics, now, out)
             }
             ShardCall::ListOffsetTransactions => self.list_offset_transactions(id, out),
-            ShardCall::ListGroups(request) => self.list_groups(id, &request, out),
+            ShardCall::ListGroups(request) => self.list_groups(id, &request, topics, out),
             ShardCall::DescribeGroup(request) => self.describe_group(id, &request, topics, out),
             ShardCall::DescribeOffsets(group) => self.describe_offsets(id, &group, topics, out),
             ShardCall::DeleteGroup(request) => self.delete_group(id, &request, topics, now, out),

@@ -27,6 +27,9 @@ pub enum GroupCommand {
             value_delimiter = ','
         )]
         states: Vec<StateArg>,
+        /// Show only groups that have an offset or an assigned partition of this topic
+        #[arg(long, env = "THALWEG_GROUP_LIST_TOPIC", value_name = "TOPIC")]
+        topic: Option<String>,
     },
     /// Show a group's coordinator, members, assignments, committed offsets and lag
     #[command(after_help = "Examples:

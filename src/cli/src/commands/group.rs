@@ -17,7 +17,7 @@ use thalweg_core::group::OFFSETS_TOPIC;
 pub async fn run(global: &Global, args: GroupArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     match args.command {
-        GroupCommand::List { states } => list(global, &admin, &states).await,
+        GroupCommand::List { states, topic } => list(global, &admin, &states, topic.as_deref()).await,
         GroupCommand::Describe { groups } => describe::run(global, &admin, &groups).await,
         GroupCommand::ResetOffsets(args) => offsets::reset(global, &admin, args).await,
         GroupCommand::Delete { groups } => delete(global, &admin, &groups).await,
@@ -27,9 +27,18 @@ pub async fn run(global: &Global, args: GroupArgs) -> Result<(), CliError> {
     }
 }
 
-async fn list(global: &Global, admin: &Admin, states: &[StateArg]) -> Result<(), CliError> {
+async fn list(
+    global: &Global,
+    admin: &Admin,
+    states: &[StateArg],
+    topic: Option<&str>,
+) -> Result<(), CliError> {
     let states: Vec<proto::GroupState> = states.iter().map(|state| asked(*state)).collect();
-    let listed = admin.list_available_groups(&states).await.map_err(|error| request_error(error, None))?;
+    let listed = match topic {
+        Some(topic) => admin.list_groups_of_topic(topic, &states).await,
+        None => admin.list_available_groups(&states).await,
+    };
+    let listed = listed.map_err(|error| request_error(error, None))?;
     let groups = listed.groups;
     match global.output {
         OutputFormat::Text => {

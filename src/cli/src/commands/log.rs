@@ -3,12 +3,12 @@
 use crate::args::{LogArgs, LogCommand};
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
-use crate::json::{bytes_json, record_json};
 use serde_json::{Value, json};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use thalweg_core::batch::{BatchRef, RecordView, TimestampType};
 use thalweg_core::transaction::Outcome;
+use thalweg_json::{bytes_json, record_json};
 use thalweg_log::dump::{self, BatchEntry, Entry, Report, Severity};
 use thalweg_log::storage::OsStorage;
 

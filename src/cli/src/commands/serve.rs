@@ -329,3 +329,13 @@ fn print_kafka_address(broker: &thalweg_broker::BrokerHandle) {
         print_status(&format!("Kafka's protocol on {address}"));
     }
 }
+
+/// Prints the link to a broker's web console, if it has one.
+fn print_console_link(broker: &thalweg_broker::BrokerHandle, has_tls: bool) {
+    if let Some(address) = broker.http_listen_addr().map(dev::to_loopback) {
+        print_status(&format!(
+            "Web console and HTTP API on {}://{address}",
+            if has_tls { "https" } else { "http" }
+        ));
+    }
+}

@@ -3,6 +3,7 @@
 mod copy;
 mod moves;
 mod trim;
+mod usage;
 
 use crate::args::{TopicArgs, TopicCommand};
 use crate::connect::{connect, refused};
@@ -71,7 +72,16 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 OutputFormat::Json => print_one_or_all(created),
             }
         }
-        TopicCommand::List => list(global, &admin).await,
+        TopicCommand::List { search, unhealthy } => {
+            let request = proto::ListTopicsRequest {
+                name_contains: search.unwrap_or_default(),
+                only_unhealthy: unhealthy,
+                include_internal: unhealthy,
+                ..Default::default()
+            };
+            list(global, &admin, request).await
+        }
+        TopicCommand::Usage { names } => usage::run(global, &admin, &names).await,
         TopicCommand::Describe { names, all_configs: false } => describe(global, &admin, &names).await,
         TopicCommand::Describe { names, all_configs: true } => match names.as_slice() {
             [] => configs(global, &admin, "").await,
@@ -198,8 +208,8 @@ fn settings_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
     converted.map(|(key, value)| format!("\n  {key}={}", with_unit(key, value))).collect()
 }
 
-async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
-    let topics = admin.list_topics().await.map_err(|error| refused(error, None))?;
+async fn list(global: &Global, admin: &Admin, request: proto::ListTopicsRequest) -> Result<(), CliError> {
+    let topics = admin.list_matching_topics(request).await.map_err(|error| refused(error, None))?;
     match global.output {
         OutputFormat::Text => print_lines(topics.iter().map(|topic| &topic.name)),
         OutputFormat::Json => {

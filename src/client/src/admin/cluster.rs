@@ -49,6 +49,15 @@ impl Admin {
             .await
     }
 
+    /// Returns the sizes and the traffic of at most 1,000 topics, on each broker that is not fenced.
+    pub async fn describe_usage(&self, topics: &[String]) -> Result<Vec<proto::BrokerUsage>, ClientError> {
+        let answer = self.client.call(|channel| {
+            let request = proto::DescribeUsageRequest { topics: topics.to_vec(), include_brokers: false };
+            async move { cluster(channel).describe_usage(request).await }
+        });
+        Ok(answer.await?.brokers)
+    }
+
     /// Asks each broker for its own description, at that broker's endpoint. Fenced brokers are left out. Each
     /// broker has 5 s to answer; a broker that fails does not fail the call.
     pub async fn describe_brokers(&self) -> Result<Vec<BrokerReport>, ClientError> {

@@ -17,7 +17,7 @@ impl Admin {
         &self,
         states: &[proto::GroupState],
     ) -> Result<Vec<proto::ListedGroup>, ClientError> {
-        Ok(self.ask_for_groups(states, false).await?.groups)
+        Ok(self.ask_for_groups(states, false, "").await?.groups)
     }
 
     /// Like [`list_groups`](Self::list_groups), but does not fail if partitions of `__consumer_offsets` have
@@ -26,16 +26,28 @@ impl Admin {
         &self,
         states: &[proto::GroupState],
     ) -> Result<proto::ListGroupsResponse, ClientError> {
-        self.ask_for_groups(states, true).await
+        self.ask_for_groups(states, true, "").await
+    }
+
+    /// Like [`list_available_groups`](Self::list_available_groups), for the groups that have a committed offset or
+    /// an assigned partition of this topic.
+    pub async fn list_groups_of_topic(
+        &self,
+        topic: &str,
+        states: &[proto::GroupState],
+    ) -> Result<proto::ListGroupsResponse, ClientError> {
+        self.ask_for_groups(states, true, topic).await
     }
 
     async fn ask_for_groups(
         &self,
         states: &[proto::GroupState],
         allow_partial: bool,
+        topic: &str,
     ) -> Result<proto::ListGroupsResponse, ClientError> {
         let states = states.iter().map(|state| (*state).into()).collect();
-        let request = proto::ListGroupsRequest { states, allow_partial };
+        let request =
+            proto::ListGroupsRequest { states, allow_partial, topic: topic.to_owned(), ..Default::default() };
         self.client
             .call(|channel| {
                 let request = request.clone();

@@ -92,17 +92,21 @@ impl Admin {
 
     /// Lists all topics except internal ones, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<proto::TopicListing>, ClientError> {
-        self.list(false).await
+        self.list_matching_topics(proto::ListTopicsRequest::default()).await
     }
 
     /// Lists all topics, sorted by name. Internal topics are included.
     pub async fn list_all_topics(&self) -> Result<Vec<proto::TopicListing>, ClientError> {
-        self.list(true).await
+        self.list_matching_topics(proto::ListTopicsRequest { include_internal: true, ..Default::default() })
+            .await
     }
 
-    async fn list(&self, include_internal: bool) -> Result<Vec<proto::TopicListing>, ClientError> {
+    /// Lists all topics that the request selects, from its page on.
+    pub async fn list_matching_topics(
+        &self,
+        mut request: proto::ListTopicsRequest,
+    ) -> Result<Vec<proto::TopicListing>, ClientError> {
         let mut topics = Vec::new();
-        let mut request = proto::ListTopicsRequest { include_internal, ..Default::default() };
         loop {
             let page = self
                 .client

@@ -199,6 +199,13 @@ unsupported! {
 
 #[tonic::async_trait]
 impl ClusterService for Fake {
+    async fn describe_usage(
+        &self,
+        _: Request<DescribeUsageRequest>,
+    ) -> Result<Response<DescribeUsageResponse>, Status> {
+        Err(Status::unimplemented("no test here asks for it"))
+    }
+
     type WatchMetadataStream = ReceiverStream<Result<WatchMetadataResponse, Status>>;
 
     async fn describe_cluster(&self, _: Request<DescribeClusterRequest>) -> Answer<DescribeClusterResponse> {

@@ -504,6 +504,13 @@ async fn fetch(
 
 #[tonic::async_trait]
 impl ClusterService for Broker {
+    async fn describe_usage(
+        &self,
+        _: Request<DescribeUsageRequest>,
+    ) -> Result<Response<DescribeUsageResponse>, Status> {
+        Err(Status::unimplemented("no test here asks for it"))
+    }
+
     type WatchMetadataStream = Answers<WatchMetadataResponse>;
 
     async fn describe_cluster(

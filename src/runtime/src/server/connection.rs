@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,21 +12,21 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use http::{Request, Response};
-use hyper::server::conn::http2;
+use http::{Request, Response, Version};
+use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 use tower::limit::ConcurrencyLimitLayer;
-use tower::util::option_layer;
+use tower::util::{BoxCloneService, Either, option_layer};
 use tower::{BoxError, Layer, Service};
 
 use super::addresses::{Addresses, Admitted};
 use super::preface::read_preface;
 use super::windows::{Granted, Windows};
-use super::{Routes, ServerConfig, linger};
+use super::{Routes, ServerConfig, WebFront, linger, web};
 use crate::Shutdown;
 use crate::coalesce_writes::WriteCoalescer;
 use crate::layers::deadline::DeadlineLayer;
@@ -40,6 +41,8 @@ use crate::tls::{Opened, PeerName, PortTls, RefusedCertificate};
 pub(super) struct Shared {
     pub(super) config: ServerConfig,
     pub(super) routes: Routes,
+    /// Gets all requests in place of the routes.
+    pub(super) web: Option<Arc<dyn WebFront>>,
     pub(super) trace: TraceLayer,
     pub(super) deadline: DeadlineLayer,
     pub(super) stall: StallGuard,
@@ -79,7 +82,7 @@ pub(super) async fn serve(
     let _open = shared.trace.metrics().connection();
     // `FuturesUnordered` polls a future only after its own wake-up. So a busy connection does not poll these
     // futures each time.
-    let mut events = FuturesUnordered::<BoxFuture<'_, Event>>::new();
+    let events = FuturesUnordered::<BoxFuture<'_, Event>>::new();
     events.push(Box::pin(async {
         shared.cut.triggered().await;
         Event::Cut("the drain deadline has passed")
@@ -93,14 +96,16 @@ pub(super) async fn serve(
         if let Some(why) = refusal.as_ref().filter(|_| is_no_server) {
             shared.trace.metrics().refusals().no_server(remote.map(|remote| remote.ip()), why);
         }
-        Ok::<_, io::Error>(read_preface(io, remote).await?.map(|io| (io, refusal, peer)))
+        Ok::<_, io::Error>(
+            read_preface(io, remote, shared.web.is_some()).await?.map(|io| (io, refusal, peer)),
+        )
     };
     let opened = tokio::select! {
         opened = timeout(shared.config.handshake_timeout, open) => opened,
         // A connection without a preface has no calls to drain.
         () = shared.drain.triggered() => return,
     };
-    let (io, refusal, peer) = match opened {
+    let ((io, version), refusal, peer) = match opened {
         Ok(Ok(Some(opened))) => opened,
         Ok(Ok(None)) => return,
         Ok(Err(error)) => return tracing::debug!(?remote, %error, "connection refused"),
@@ -148,8 +153,15 @@ pub(super) async fn serve(
         }));
     }
 
+    let routes = refusal.clone().map_or_else(|| shared.routes.clone(), Routes::refusing);
+    let stack = call_stack(&shared, remote, routes);
     let calls = TowerToHyperService::new(ConnectionService {
-        inner: call_stack(&shared, remote, refusal.map_or_else(|| shared.routes.clone(), Routes::refusing)),
+        inner: match &shared.web {
+            None => Either::Left(stack),
+            Some(front) => {
+                Either::Right(web::service(Arc::clone(front), BoxCloneService::new(stack), refusal))
+            }
+        },
         info: TcpConnectInfo { local_addr: local, remote_addr: remote },
         peer,
         admitted: Arc::clone(&admitted),
@@ -158,34 +170,18 @@ pub(super) async fn serve(
     });
     // The granted windows are held until the connection, with its buffers, is dropped.
     let windows = shared.windows.grant(&shared.config);
-    let builder = http2(&shared.config, &windows);
     let (io, returned) = linger::lend(io);
-    let ended = {
-        let mut connection =
-            std::pin::pin!(builder.serve_connection(TokioIo::new(WriteCoalescer::new(io)), calls));
-        loop {
-            let event = tokio::select! {
-                biased;
-                ended = connection.as_mut() => break ended,
-                Some(event) = events.next() => event,
-            };
-            match event {
-                Event::Drain => connection.as_mut().graceful_shutdown(),
-                Event::Aged => {
-                    connection.as_mut().graceful_shutdown();
-                    let grace = shared.config.max_connection_age_grace;
-                    events.push(Box::pin(async move {
-                        sleep(grace).await;
-                        Event::Cut("it is past its age")
-                    }));
-                }
-                Event::Cut(reason) => return tracing::debug!(?remote, reason, "connection cut"),
-            }
-        }
+    let io = TokioIo::new(WriteCoalescer::new(io));
+    let ended = if version == Version::HTTP_2 {
+        let connection = http2(&shared.config, &windows).serve_connection(io, calls);
+        drive(connection, http2::Connection::graceful_shutdown, events, &shared.config).await
+    } else {
+        let connection = http1(&shared.config).serve_connection(io, calls);
+        Box::pin(drive(connection, http1::Connection::graceful_shutdown, events, &shared.config)).await
     };
     match ended {
         // The connection is dropped here, so its IO has been returned.
-        Ok(()) => {
+        Ok(Ok(())) => {
             if let Ok(io) = returned.await {
                 tokio::select! {
                     () = linger::close(io) => {}
@@ -194,7 +190,38 @@ pub(super) async fn serve(
             }
         }
         // Clients may disconnect in many ways, and none of them is an error of this server.
-        Err(error) => tracing::debug!(?remote, %error, "connection failed"),
+        Ok(Err(error)) => tracing::debug!(?remote, %error, "connection failed"),
+        Err(reason) => tracing::debug!(?remote, reason, "connection cut"),
+    }
+}
+
+/// Runs a connection until it ends, or until an event cuts it for the returned reason. `drain` lets it end after its
+/// calls.
+async fn drive<C: Future>(
+    connection: C,
+    drain: fn(Pin<&mut C>),
+    mut events: FuturesUnordered<BoxFuture<'_, Event>>,
+    config: &ServerConfig,
+) -> Result<C::Output, &'static str> {
+    let mut connection = std::pin::pin!(connection);
+    loop {
+        let event = tokio::select! {
+            biased;
+            ended = connection.as_mut() => return Ok(ended),
+            Some(event) = events.next() => event,
+        };
+        match event {
+            Event::Drain => drain(connection.as_mut()),
+            Event::Aged => {
+                drain(connection.as_mut());
+                let grace = config.max_connection_age_grace;
+                events.push(Box::pin(async move {
+                    sleep(grace).await;
+                    Event::Cut("it is past its age")
+                }));
+            }
+            Event::Cut(reason) => return Err(reason),
+        }
     }
 }
 
@@ -208,6 +235,18 @@ async fn wall_clock_reaches(time: Duration) {
         }
         sleep(time.saturating_sub(now).min(Duration::from_secs(60))).await;
     }
+}
+
+fn http1(config: &ServerConfig) -> http1::Builder {
+    /// hyper accepts no smaller buffer.
+    const MIN_BUFFER: usize = 8 << 10;
+    let mut builder = http1::Builder::new();
+    // The time limit also ends an idle connection.
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(config.handshake_timeout)
+        .max_buf_size(MIN_BUFFER.max(config.max_header_list_size.saturating_mul(HTTP2_FACTOR) as usize));
+    builder
 }
 
 fn http2(config: &ServerConfig, windows: &Granted) -> http2::Builder<TokioExecutor> {

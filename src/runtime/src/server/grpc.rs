@@ -15,7 +15,7 @@ use super::addresses::Addresses;
 use super::connection::Shared;
 use super::routes::RoutesBuilder;
 use super::windows::Windows;
-use super::{HealthHandle, Routes, ServerConfig, ServerConfigError, accept};
+use super::{HealthHandle, Routes, ServerConfig, ServerConfigError, WebFront, accept};
 use crate::Shutdown;
 use crate::layers::deadline::DeadlineLayer;
 use crate::layers::stall::StallGuard;
@@ -149,6 +149,7 @@ impl GrpcServerBuilder {
             metrics: CallMetrics::new(&methods),
             methods: Arc::new(methods),
             health: HealthHandle::new(reporter, self.names),
+            web: None,
         })
     }
 
@@ -172,6 +173,7 @@ pub struct GrpcServer {
     methods: Arc<MethodTable>,
     metrics: CallMetrics,
     health: HealthHandle,
+    web: Option<Arc<dyn WebFront>>,
 }
 
 impl GrpcServer {
@@ -185,6 +187,12 @@ impl GrpcServer {
             twice: None,
             descriptors: Vec::new(),
         }
+    }
+
+    /// Makes this a port for HTTP/1.1 and HTTP/2, on which only `front` calls the services.
+    #[must_use]
+    pub fn behind(self, name: impl Into<String>, front: Arc<dyn WebFront>) -> GrpcServer {
+        GrpcServer { name: name.into(), web: Some(front), ..self }
     }
 
     /// A handle to change the reported health, also while serving.
@@ -227,6 +235,7 @@ impl GrpcServer {
             addresses: Addresses::new(&self.config),
             config: self.config,
             routes: self.routes,
+            web: self.web,
             drain: Shutdown::new(),
             cut: Shutdown::new(),
         });

@@ -6,6 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use http::Version;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::net::BoxedIo;
@@ -18,14 +19,20 @@ const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The answer to a request in HTTP/1.
 const HTTP1_ANSWER: &str = "HTTP/1.1 505 HTTP Version Not Supported\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
-    This is a Thalweg server, and this port speaks gRPC over HTTP/2. Use the command `thalweg`, a gRPC client, or grpcurl.\n";
+    This is a Thalweg server, and this port speaks gRPC over HTTP/2. Use the command `thalweg`, a gRPC client, or grpcurl.\n\
+    The web console and the HTTP API have the port of --http-listen.\n";
 
 /// Limits the warnings about Kafka's clients.
 static KAFKA_CLIENTS: LogLimit = LogLimit::new();
 
 /// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the
-/// connection without sending anything, as port probes do. Fails if the peer sends something else.
-pub(super) async fn read_preface(mut io: BoxedIo, remote: Option<SocketAddr>) -> io::Result<Option<Unread>> {
+/// connection without sending anything, as port probes do. Fails if the peer sends something else, unless that is
+/// HTTP/1 and `allows_http1`.
+pub(super) async fn read_preface(
+    mut io: BoxedIo,
+    remote: Option<SocketAddr>,
+    allows_http1: bool,
+) -> io::Result<Option<(Unread, Version)>> {
     let mut seen = [0; PREFACE.len()];
     let mut len = 0;
     while len < PREFACE.len() {
@@ -37,6 +44,12 @@ pub(super) async fn read_preface(mut io: BoxedIo, remote: Option<SocketAddr>) ->
         if seen[..len] != PREFACE[..len] {
             // A request in HTTP/1 begins with its method.
             if seen[0].is_ascii_uppercase() {
+                if allows_http1 {
+                    return Ok(Some((
+                        Unread::new(Bytes::copy_from_slice(&seen[..len]), io),
+                        Version::HTTP_11,
+                    )));
+                }
                 io.write_all(HTTP1_ANSWER.as_bytes()).await?;
                 linger::close(io).await;
             }
@@ -50,7 +63,7 @@ pub(super) async fn read_preface(mut io: BoxedIo, remote: Option<SocketAddr>) ->
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak HTTP/2"));
         }
     }
-    Ok(Some(Unread::new(Bytes::from_static(PREFACE), Box::new(AnyAuthority::new(io)))))
+    Ok(Some((Unread::new(Bytes::from_static(PREFACE), Box::new(AnyAuthority::new(io))), Version::HTTP_2)))
 }
 
 #[cfg(test)]
@@ -63,7 +76,7 @@ mod tests {
         let (mut client, server) = tokio::io::duplex(64);
         client.write_all(bytes).await.unwrap();
         drop(client);
-        read_preface(Box::new(server), None).await
+        Ok(read_preface(Box::new(server), None, false).await?.map(|(io, _)| io))
     }
 
     #[tokio::test]

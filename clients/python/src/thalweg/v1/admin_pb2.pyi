@@ -102,14 +102,18 @@ class DeleteTopicResult(_message.Message):
     def __init__(self, name: _Optional[str] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class ListTopicsRequest(_message.Message):
-    __slots__ = ("page_size", "page_token", "include_internal")
+    __slots__ = ("page_size", "page_token", "include_internal", "name_contains", "only_unhealthy")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_INTERNAL_FIELD_NUMBER: _ClassVar[int]
+    NAME_CONTAINS_FIELD_NUMBER: _ClassVar[int]
+    ONLY_UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
     include_internal: bool
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_internal: bool = ...) -> None: ...
+    name_contains: str
+    only_unhealthy: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_internal: bool = ..., name_contains: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class ListTopicsResponse(_message.Message):
     __slots__ = ("topics", "next_page_token")

@@ -1,4 +1,5 @@
 from thalweg.v1 import admin_pb2 as _admin_pb2
+from thalweg.v1 import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -173,20 +174,70 @@ class DescribeBrokerResponse(_message.Message):
     def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., uptime_ms: _Optional[int] = ..., cpu_seconds: _Optional[float] = ..., resident_bytes: _Optional[int] = ..., in_flight_bytes: _Optional[int] = ..., partition_count: _Optional[int] = ..., log_directories: _Optional[_Iterable[_Union[LogDirectory, _Mapping]]] = ..., process_id: _Optional[str] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ...) -> None: ...
 
 class LogDirectory(_message.Message):
-    __slots__ = ("path", "id", "partition_count", "log_bytes", "available_bytes", "failure")
+    __slots__ = ("path", "id", "partition_count", "log_bytes", "available_bytes", "failure", "capacity_bytes")
     PATH_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
     AVAILABLE_BYTES_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
     path: str
     id: str
     partition_count: int
     log_bytes: int
     available_bytes: int
     failure: str
-    def __init__(self, path: _Optional[str] = ..., id: _Optional[str] = ..., partition_count: _Optional[int] = ..., log_bytes: _Optional[int] = ..., available_bytes: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
+    capacity_bytes: int
+    def __init__(self, path: _Optional[str] = ..., id: _Optional[str] = ..., partition_count: _Optional[int] = ..., log_bytes: _Optional[int] = ..., available_bytes: _Optional[int] = ..., failure: _Optional[str] = ..., capacity_bytes: _Optional[int] = ...) -> None: ...
+
+class DescribeUsageRequest(_message.Message):
+    __slots__ = ("topics", "include_brokers")
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_BROKERS_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    include_brokers: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., include_brokers: bool = ...) -> None: ...
+
+class DescribeUsageResponse(_message.Message):
+    __slots__ = ("brokers",)
+    BROKERS_FIELD_NUMBER: _ClassVar[int]
+    brokers: _containers.RepeatedCompositeFieldContainer[BrokerUsage]
+    def __init__(self, brokers: _Optional[_Iterable[_Union[BrokerUsage, _Mapping]]] = ...) -> None: ...
+
+class BrokerUsage(_message.Message):
+    __slots__ = ("broker_id", "error", "topics", "total", "broker")
+    BROKER_ID_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    BROKER_FIELD_NUMBER: _ClassVar[int]
+    broker_id: int
+    error: _common_pb2.Error
+    topics: _containers.RepeatedCompositeFieldContainer[Usage]
+    total: Usage
+    broker: DescribeBrokerResponse
+    def __init__(self, broker_id: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[Usage, _Mapping]]] = ..., total: _Optional[_Union[Usage, _Mapping]] = ..., broker: _Optional[_Union[DescribeBrokerResponse, _Mapping]] = ...) -> None: ...
+
+class Usage(_message.Message):
+    __slots__ = ("topic", "led_partitions", "log_bytes", "offsets", "records_in", "bytes_in", "records_out", "bytes_out")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    LED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_IN_FIELD_NUMBER: _ClassVar[int]
+    BYTES_IN_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_OUT_FIELD_NUMBER: _ClassVar[int]
+    BYTES_OUT_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    led_partitions: int
+    log_bytes: int
+    offsets: int
+    records_in: int
+    bytes_in: int
+    records_out: int
+    bytes_out: int
+    def __init__(self, topic: _Optional[str] = ..., led_partitions: _Optional[int] = ..., log_bytes: _Optional[int] = ..., offsets: _Optional[int] = ..., records_in: _Optional[int] = ..., bytes_in: _Optional[int] = ..., records_out: _Optional[int] = ..., bytes_out: _Optional[int] = ...) -> None: ...
 
 class MetadataRequest(_message.Message):
     __slots__ = ("topics",)

@@ -45,6 +45,11 @@ class ClusterServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerResponse.FromString,
                 _registered_method=True)
+        self.DescribeUsage = channel.unary_unary(
+                '/thalweg.v1.ClusterService/DescribeUsage',
+                request_serializer=thalweg_dot_v1_dot_cluster__pb2.DescribeUsageRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_cluster__pb2.DescribeUsageResponse.FromString,
+                _registered_method=True)
         self.Metadata = channel.unary_unary(
                 '/thalweg.v1.ClusterService/Metadata',
                 request_serializer=thalweg_dot_v1_dot_cluster__pb2.MetadataRequest.SerializeToString,
@@ -70,6 +75,13 @@ class ClusterServiceServicer(object):
 
     def DescribeBroker(self, request, context):
         """Describes the broker that answers: version, resources, log directories.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DescribeUsage(self, request, context):
+        """Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -102,6 +114,11 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.DescribeBroker,
                     request_deserializer=thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerResponse.SerializeToString,
+            ),
+            'DescribeUsage': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeUsage,
+                    request_deserializer=thalweg_dot_v1_dot_cluster__pb2.DescribeUsageRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_cluster__pb2.DescribeUsageResponse.SerializeToString,
             ),
             'Metadata': grpc.unary_unary_rpc_method_handler(
                     servicer.Metadata,
@@ -169,6 +186,33 @@ class ClusterService(object):
             '/thalweg.v1.ClusterService/DescribeBroker',
             thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerRequest.SerializeToString,
             thalweg_dot_v1_dot_cluster__pb2.DescribeBrokerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeUsage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.ClusterService/DescribeUsage',
+            thalweg_dot_v1_dot_cluster__pb2.DescribeUsageRequest.SerializeToString,
+            thalweg_dot_v1_dot_cluster__pb2.DescribeUsageResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -100,6 +100,12 @@ pub fn all(name: &str) -> Vec<Call> {
         ),
         call("ClusterService", "DescribeCluster", &[], v1::DescribeClusterRequest {}),
         call("ClusterService", "DescribeBroker", &[(Describe, Cluster)], v1::DescribeBrokerRequest {}),
+        call(
+            "ClusterService",
+            "DescribeUsage",
+            &[(Describe, Topic), (Describe, Cluster)],
+            v1::DescribeUsageRequest { topics: names(), include_brokers: true },
+        ),
         call("ClusterService", "Metadata", &[(Describe, Topic)], v1::MetadataRequest { topics: names() }),
         call(
             "ClusterService",

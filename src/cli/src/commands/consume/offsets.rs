@@ -1,6 +1,5 @@
 //! Formats the records of `__consumer_offsets` as text and JSON.
 
-use crate::json::bytes_json;
 use serde_json::{Map, Value, json};
 use thalweg_core::batch::RecordView;
 use thalweg_core::group::records::RecordError;
@@ -9,6 +8,7 @@ use thalweg_core::group::{
     Change, GroupRecord, TRANSACTION_END, decode_lease_marker, decode_transaction_end,
 };
 use thalweg_core::transaction::Outcome;
+use thalweg_json::bytes_json;
 
 /// Formats a record as `Name: value` fields separated by tabs.
 pub fn text(record: &RecordView<'_>) -> String {

@@ -5,13 +5,13 @@ use crate::args::records::{ConsumeArgs, Formatter, IsolationArg};
 use crate::error::CliError;
 use crate::format::Format;
 use crate::global::{Global, OutputFormat};
-use crate::json::record_json;
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
 use thalweg_client::Chunk;
 use thalweg_core::Offset;
 use thalweg_core::batch::RecordView;
+use thalweg_json::record_json;
 use tokio::task::block_in_place;
 
 /// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no

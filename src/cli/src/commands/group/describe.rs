@@ -187,6 +187,7 @@ fn as_json(group: &proto::GroupDescription) -> Value {
             "lag": partition.lag,
             "member": (!partition.member_id.is_empty()).then_some(&partition.member_id),
             "metadata": partition.metadata,
+            "committed_at_ms": partition.committed_at_ms,
         })
     };
     json!({

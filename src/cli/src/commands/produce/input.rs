@@ -2,7 +2,6 @@
 
 use crate::args::records::{InputFormat, ProduceArgs};
 use crate::error::CliError;
-use crate::exported::{self, Exported, is_export};
 use crate::lines::LineSplitter;
 use indicatif::ProgressBar;
 use std::borrow::Cow;
@@ -12,6 +11,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thalweg_client::{Header, ProducerRecord, TopicMetadata};
+use thalweg_json::{Exported, is_export};
 use tokio::sync::mpsc;
 
 /// Size of one read, in bytes.
@@ -206,7 +206,7 @@ impl LineParser {
     }
 
     fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {
-        exported::parse(line).map_err(|why| {
+        thalweg_json::parse(line).map_err(|why| {
             CliError::failed(format_args!(
                 "{} is not a record as `thalweg consume -o json` prints it: {why}",
                 self.place

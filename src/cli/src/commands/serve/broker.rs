@@ -7,10 +7,10 @@ use crate::global::Global;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_broker::KafkaConfig;
 use thalweg_broker::{
     Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, WallClock,
 };
+use thalweg_broker::{HttpConfig, KafkaConfig};
 use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
 
@@ -42,7 +42,7 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
     )?;
     check_address(tls, advertise, config.listen, Callers::Clients)?;
     config.data_dirs.iter().for_each(|dir| process.check_private(dir));
-    let mut is_ready = false;
+    let (mut is_ready, has_tls) = (false, config.tls.is_some());
     process.set_serving(false, IN_SYNC).await;
     loop {
         let (config, storage) = (config.clone(), Arc::new(OsStorage::new()));
@@ -60,6 +60,7 @@ async fn serve(process: &Process, global: &Global, args: BrokerArgs) -> Result<(
         if !std::mem::replace(&mut is_ready, true) {
             process.set_ready(broker.listen_addr(), &["thalweg.broker"]).await;
             super::print_kafka_address(&broker);
+            super::print_console_link(&broker, has_tls);
         }
         let metadata = Arc::clone(broker.metadata());
         let is_in_sync = || !process.shutdown.is_triggered() && metadata.image().reports_in_sync(id);
@@ -120,8 +121,14 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
             auto_create_topics: args.kafka_auto_create_topics,
         });
     }
+    let mut http = None;
+    if let Some(address) = &args.http_listen {
+        let listen = resolve("--http-listen", address).await?;
+        http = Some(HttpConfig { listen, or_free_port: false, hosts: args.http_hosts });
+    }
     Ok(BrokerConfig {
         kafka,
+        http,
         listen,
         advertise: args.advertise.map(|advertise| advertise.to_string()),
         internal_listen,

@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, KafkaConfig, WallClock};
+use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, HttpConfig, KafkaConfig, WallClock};
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
 use thalweg_core::metadata::Endpoint;
@@ -28,6 +28,8 @@ use tokio::task::{JoinError, JoinSet};
 
 /// The usual port of Kafka.
 const KAFKA_PORT: u16 = 9092;
+/// The usual port of the web console.
+const HTTP_PORT: u16 = 9790;
 /// A developer waits for the first records of a new group, and its members seldom start together.
 const INITIAL_REBALANCE_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 
@@ -164,7 +166,7 @@ async fn serve(process: &Process, global: &Global, args: DevArgs) -> Result<(), 
         let ca_file = tls.as_ref().and(global.tls.tls_ca_file.as_deref());
         let token_file = args.access.admin_token_file.as_deref();
         let files = [("--tls-ca-file", ca_file), ("--token-file", token_file)];
-        print_welcome(process, &nodes.brokers, files).await;
+        print_welcome(process, &nodes.brokers, files, tls.is_some()).await;
     }
     nodes.run(&process.shutdown, started).await
 }
@@ -337,6 +339,7 @@ async fn start_brokers(
 ) -> Result<(), CliError> {
     let access = AccessConfig { ignores_other_brokers: true, ..args.access.config()? };
     let kafka = first_kafka_port(args, brokers, listen).await?;
+    let mut http = Some(http_port(args, brokers, listen).await?);
     for index in 0..brokers {
         let nth = |flag: &str, first: SocketAddr| match first.port() {
             0 => Ok(first),
@@ -358,6 +361,7 @@ async fn start_brokers(
             listen: nth("--listen", listen)?,
             advertise: args.advertise.as_ref().map(advertised),
             kafka,
+            http: http.take(),
             cleaner: args.cleaner.config(),
             drop_damaged_records: args.repair.drop_damaged_records.clone(),
             tls: tls.cloned(),
@@ -374,6 +378,16 @@ async fn start_brokers(
         started.push(broker.map_err(broker_start_error)?);
     }
     Ok(())
+}
+
+/// The first broker's port for the web console. It answers for all brokers.
+async fn http_port(args: &DevArgs, brokers: u16, listen: SocketAddr) -> Result<HttpConfig, CliError> {
+    let is_usual = listen.port() != 0 && listen.port().abs_diff(HTTP_PORT) >= brokers;
+    let listen = match &args.http_listen {
+        Some(address) => resolve("--http-listen", address).await?,
+        None => SocketAddr::from((Ipv4Addr::LOCALHOST, if is_usual { HTTP_PORT } else { 0 })),
+    };
+    Ok(HttpConfig { listen, or_free_port: args.http_listen.is_none(), hosts: args.http_hosts.clone() })
 }
 
 /// The first broker's address for Kafka's protocol.
@@ -413,7 +427,7 @@ fn node_folder(data_dir: &Path, kind: &str, index: u16) -> PathBuf {
 /// The flags of commands that name a file.
 type FileFlags<'a> = [(&'static str, Option<&'a Path>); 2];
 
-async fn print_welcome(process: &Process, brokers: &[BrokerHandle], files: FileFlags<'_>) {
+async fn print_welcome(process: &Process, brokers: &[BrokerHandle], files: FileFlags<'_>, has_tls: bool) {
     let endpoints: Vec<SocketAddr> = brokers.iter().map(BrokerHandle::listen_addr).map(to_loopback).collect();
     let Some((broker, others)) = brokers.split_first() else { return };
     process
@@ -424,10 +438,11 @@ async fn print_welcome(process: &Process, brokers: &[BrokerHandle], files: FileF
     }
     print_status(&next_commands(&endpoints, files));
     brokers.iter().for_each(super::print_kafka_address);
+    super::print_console_link(broker, has_tls);
 }
 
 /// Replaces an unspecified address with the loopback address, for commands on this machine.
-fn to_loopback(mut endpoint: SocketAddr) -> SocketAddr {
+pub(super) fn to_loopback(mut endpoint: SocketAddr) -> SocketAddr {
     if endpoint.ip().is_unspecified() {
         endpoint.set_ip(IpAddr::V4(Ipv4Addr::LOCALHOST));
     }

@@ -6,13 +6,15 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { DescribeTopicResult } from "./admin_pb.js";
 import { file_thalweg_v1_admin } from "./admin_pb.js";
+import type { Error } from "./common_pb.js";
+import { file_thalweg_v1_common } from "./common_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file thalweg/v1/cluster.proto.
  */
 export const file_thalweg_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("Chh0aGFsd2VnL3YxL2NsdXN0ZXIucHJvdG8SCnRoYWx3ZWcudjEiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCLdAwoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIjCgdicm9rZXJzGAIgAygLMhIudGhhbHdlZy52MS5Ccm9rZXISKwoLY29udHJvbGxlcnMYAyADKAsyFi50aGFsd2VnLnYxLkNvbnRyb2xsZXISHAoUY29udHJvbGxlcl9sZWFkZXJfaWQYBCABKAQSFwoPY29udHJvbGxlcl90ZXJtGAUgASgEEhgKEG1ldGFkYXRhX3ZlcnNpb24YBiABKAQSEwoLdG9waWNfY291bnQYByABKA0SFwoPcGFydGl0aW9uX2NvdW50GAggASgNEiMKG3VuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9ucxgJIAEoDRIaChJvZmZsaW5lX3BhcnRpdGlvbnMYCiABKA0SLQoMY29vcmRpbmF0b3JzGAsgAygLMhcudGhhbHdlZy52MS5Db29yZGluYXRvchIrCgtncm91cHNfd2FpdBgMIAEoCzIWLnRoYWx3ZWcudjEuR3JvdXBzV2FpdBIlCghwcm9ibGVtcxgNIAMoCzITLnRoYWx3ZWcudjEuUHJvYmxlbRIZChFzZWN1cml0eV93YXJuaW5ncxgOIAMoCSJ1CgdQcm9ibGVtEiUKBGtpbmQYASABKA4yFy50aGFsd2VnLnYxLlByb2JsZW1LaW5kEhEKCWJyb2tlcl9pZBgCIAEoBRIPCgdzdWJqZWN0GAMgASgJEg8KB21lc3NhZ2UYBCABKAkSDgoGcmVtZWR5GAUgASgJIjUKCkdyb3Vwc1dhaXQSDwoHYnJva2VycxgBIAEoDRIWCg5uZWVkZWRfYnJva2VycxgCIAEoDSKIAgoGQnJva2VyEgoKAmlkGAEgASgFEhAKCGVuZHBvaW50GAIgASgJEgwKBHJhY2sYAyABKAkSDgoGZmVuY2VkGAQgASgIEg0KBWVwb2NoGAUgASgDEhAKCHN0b3BwaW5nGAYgASgIEhAKCGRyYWluaW5nGAcgASgIEhUKDXJlcGxpY2FfY291bnQYCCABKA0SFAoMbGVhZGVyX2NvdW50GAkgASgNEhsKE2RyYWluX25vd2hlcmVfdG9fZ28YCiABKA0SFQoNZHJhaW5fb2ZmbGluZRgLIAEoDRIVCg1kcmFpbl93YWl0aW5nGAwgASgNEhcKD2thZmthX2VuZHBvaW50cxgNIAMoCSJ/CgtDb29yZGluYXRvchIKCgJpZBgBIAEoBRIQCghlbmRwb2ludBgCIAEoCRIMCgRyYWNrGAMgASgJEg4KBmZlbmNlZBgEIAEoCBIQCghzdG9wcGluZxgFIAEoCBINCgVlcG9jaBgGIAEoAxITCgtzaGFyZF9jb3VudBgHIAEoDSJJCgpDb250cm9sbGVyEgoKAmlkGAEgASgEEg0KBXZvdGVyGAIgASgIEhAKCGVuZHBvaW50GAMgASgJEg4KBnNpbGVudBgEIAEoCCIXChVEZXNjcmliZUJyb2tlclJlcXVlc3QilQIKFkRlc2NyaWJlQnJva2VyUmVzcG9uc2USCgoCaWQYASABKAUSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSEwoLY3B1X3NlY29uZHMYBCABKAESFgoOcmVzaWRlbnRfYnl0ZXMYBSABKAQSFwoPaW5fZmxpZ2h0X2J5dGVzGAYgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgHIAEoDRIxCg9sb2dfZGlyZWN0b3JpZXMYCCADKAsyGC50aGFsd2VnLnYxLkxvZ0RpcmVjdG9yeRISCgpwcm9jZXNzX2lkGAkgASgJEiUKCHByb2JsZW1zGAogAygLMhMudGhhbHdlZy52MS5Qcm9ibGVtIn4KDExvZ0RpcmVjdG9yeRIMCgRwYXRoGAEgASgJEgoKAmlkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoDRIRCglsb2dfYnl0ZXMYBCABKAQSFwoPYXZhaWxhYmxlX2J5dGVzGAUgASgEEg8KB2ZhaWx1cmUYBiABKAkiIQoPTWV0YWRhdGFSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCSKlAQoQTWV0YWRhdGFSZXNwb25zZRISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSIwoHYnJva2VycxgDIAMoCzISLnRoYWx3ZWcudjEuQnJva2VyEi8KBnRvcGljcxgEIAMoCzIfLnRoYWx3ZWcudjEuRGVzY3JpYmVUb3BpY1Jlc3VsdBIWCg5tYXliZV9vdXRkYXRlZBgFIAEoCCImChRXYXRjaE1ldGFkYXRhUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkiRwoVV2F0Y2hNZXRhZGF0YVJlc3BvbnNlEi4KCG1ldGFkYXRhGAEgASgLMhwudGhhbHdlZy52MS5NZXRhZGF0YVJlc3BvbnNlKokCCgtQcm9ibGVtS2luZBIcChhQUk9CTEVNX0tJTkRfVU5TUEVDSUZJRUQQABIdChlQUk9CTEVNX0tJTkRfREFNQUdFRF9EQVRBEAESHwobUFJPQkxFTV9LSU5EX0RBVEFfU0VUX0FTSURFEAISGgoWUFJPQkxFTV9LSU5EX0ZVTExfRElTSxADEhwKGFBST0JMRU1fS0lORF9XUk9OR19DTE9DSxAEEhwKGFBST0JMRU1fS0lORF9VTlJFQUNIQUJMRRAFEiIKHlBST0JMRU1fS0lORF9XQUlUSU5HX1BBUlRJVElPThAGEiAKHFBST0JMRU1fS0lORF9VTktOT1dOX09VVENPTUUQBzLkAgoOQ2x1c3RlclNlcnZpY2USWgoPRGVzY3JpYmVDbHVzdGVyEiIudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZRJXCg5EZXNjcmliZUJyb2tlchIhLnRoYWx3ZWcudjEuRGVzY3JpYmVCcm9rZXJSZXF1ZXN0GiIudGhhbHdlZy52MS5EZXNjcmliZUJyb2tlclJlc3BvbnNlEkUKCE1ldGFkYXRhEhsudGhhbHdlZy52MS5NZXRhZGF0YVJlcXVlc3QaHC50aGFsd2VnLnYxLk1ldGFkYXRhUmVzcG9uc2USVgoNV2F0Y2hNZXRhZGF0YRIgLnRoYWx3ZWcudjEuV2F0Y2hNZXRhZGF0YVJlcXVlc3QaIS50aGFsd2VnLnYxLldhdGNoTWV0YWRhdGFSZXNwb25zZTABQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_admin]);
+  fileDesc("Chh0aGFsd2VnL3YxL2NsdXN0ZXIucHJvdG8SCnRoYWx3ZWcudjEiGAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdCLdAwoXRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2USEgoKY2x1c3Rlcl9pZBgBIAEoCRIjCgdicm9rZXJzGAIgAygLMhIudGhhbHdlZy52MS5Ccm9rZXISKwoLY29udHJvbGxlcnMYAyADKAsyFi50aGFsd2VnLnYxLkNvbnRyb2xsZXISHAoUY29udHJvbGxlcl9sZWFkZXJfaWQYBCABKAQSFwoPY29udHJvbGxlcl90ZXJtGAUgASgEEhgKEG1ldGFkYXRhX3ZlcnNpb24YBiABKAQSEwoLdG9waWNfY291bnQYByABKA0SFwoPcGFydGl0aW9uX2NvdW50GAggASgNEiMKG3VuZGVyX3JlcGxpY2F0ZWRfcGFydGl0aW9ucxgJIAEoDRIaChJvZmZsaW5lX3BhcnRpdGlvbnMYCiABKA0SLQoMY29vcmRpbmF0b3JzGAsgAygLMhcudGhhbHdlZy52MS5Db29yZGluYXRvchIrCgtncm91cHNfd2FpdBgMIAEoCzIWLnRoYWx3ZWcudjEuR3JvdXBzV2FpdBIlCghwcm9ibGVtcxgNIAMoCzITLnRoYWx3ZWcudjEuUHJvYmxlbRIZChFzZWN1cml0eV93YXJuaW5ncxgOIAMoCSJ1CgdQcm9ibGVtEiUKBGtpbmQYASABKA4yFy50aGFsd2VnLnYxLlByb2JsZW1LaW5kEhEKCWJyb2tlcl9pZBgCIAEoBRIPCgdzdWJqZWN0GAMgASgJEg8KB21lc3NhZ2UYBCABKAkSDgoGcmVtZWR5GAUgASgJIjUKCkdyb3Vwc1dhaXQSDwoHYnJva2VycxgBIAEoDRIWCg5uZWVkZWRfYnJva2VycxgCIAEoDSKIAgoGQnJva2VyEgoKAmlkGAEgASgFEhAKCGVuZHBvaW50GAIgASgJEgwKBHJhY2sYAyABKAkSDgoGZmVuY2VkGAQgASgIEg0KBWVwb2NoGAUgASgDEhAKCHN0b3BwaW5nGAYgASgIEhAKCGRyYWluaW5nGAcgASgIEhUKDXJlcGxpY2FfY291bnQYCCABKA0SFAoMbGVhZGVyX2NvdW50GAkgASgNEhsKE2RyYWluX25vd2hlcmVfdG9fZ28YCiABKA0SFQoNZHJhaW5fb2ZmbGluZRgLIAEoDRIVCg1kcmFpbl93YWl0aW5nGAwgASgNEhcKD2thZmthX2VuZHBvaW50cxgNIAMoCSJ/CgtDb29yZGluYXRvchIKCgJpZBgBIAEoBRIQCghlbmRwb2ludBgCIAEoCRIMCgRyYWNrGAMgASgJEg4KBmZlbmNlZBgEIAEoCBIQCghzdG9wcGluZxgFIAEoCBINCgVlcG9jaBgGIAEoAxITCgtzaGFyZF9jb3VudBgHIAEoDSJJCgpDb250cm9sbGVyEgoKAmlkGAEgASgEEg0KBXZvdGVyGAIgASgIEhAKCGVuZHBvaW50GAMgASgJEg4KBnNpbGVudBgEIAEoCCIXChVEZXNjcmliZUJyb2tlclJlcXVlc3QilQIKFkRlc2NyaWJlQnJva2VyUmVzcG9uc2USCgoCaWQYASABKAUSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSEwoLY3B1X3NlY29uZHMYBCABKAESFgoOcmVzaWRlbnRfYnl0ZXMYBSABKAQSFwoPaW5fZmxpZ2h0X2J5dGVzGAYgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgHIAEoDRIxCg9sb2dfZGlyZWN0b3JpZXMYCCADKAsyGC50aGFsd2VnLnYxLkxvZ0RpcmVjdG9yeRISCgpwcm9jZXNzX2lkGAkgASgJEiUKCHByb2JsZW1zGAogAygLMhMudGhhbHdlZy52MS5Qcm9ibGVtIpYBCgxMb2dEaXJlY3RvcnkSDAoEcGF0aBgBIAEoCRIKCgJpZBgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0SEQoJbG9nX2J5dGVzGAQgASgEEhcKD2F2YWlsYWJsZV9ieXRlcxgFIAEoBBIPCgdmYWlsdXJlGAYgASgJEhYKDmNhcGFjaXR5X2J5dGVzGAcgASgEIj8KFERlc2NyaWJlVXNhZ2VSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIXCg9pbmNsdWRlX2Jyb2tlcnMYAiABKAgiQQoVRGVzY3JpYmVVc2FnZVJlc3BvbnNlEigKB2Jyb2tlcnMYASADKAsyFy50aGFsd2VnLnYxLkJyb2tlclVzYWdlIrsBCgtCcm9rZXJVc2FnZRIRCglicm9rZXJfaWQYASABKAUSIAoFZXJyb3IYAiABKAsyES50aGFsd2VnLnYxLkVycm9yEiEKBnRvcGljcxgDIAMoCzIRLnRoYWx3ZWcudjEuVXNhZ2USIAoFdG90YWwYBCABKAsyES50aGFsd2VnLnYxLlVzYWdlEjIKBmJyb2tlchgFIAEoCzIiLnRoYWx3ZWcudjEuRGVzY3JpYmVCcm9rZXJSZXNwb25zZSKgAQoFVXNhZ2USDQoFdG9waWMYASABKAkSFgoObGVkX3BhcnRpdGlvbnMYAiABKA0SEQoJbG9nX2J5dGVzGAMgASgEEg8KB29mZnNldHMYBCABKAQSEgoKcmVjb3Jkc19pbhgFIAEoBBIQCghieXRlc19pbhgGIAEoBBITCgtyZWNvcmRzX291dBgHIAEoBBIRCglieXRlc19vdXQYCCABKAQiIQoPTWV0YWRhdGFSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCSKlAQoQTWV0YWRhdGFSZXNwb25zZRISCgpjbHVzdGVyX2lkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSIwoHYnJva2VycxgDIAMoCzISLnRoYWx3ZWcudjEuQnJva2VyEi8KBnRvcGljcxgEIAMoCzIfLnRoYWx3ZWcudjEuRGVzY3JpYmVUb3BpY1Jlc3VsdBIWCg5tYXliZV9vdXRkYXRlZBgFIAEoCCImChRXYXRjaE1ldGFkYXRhUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkiRwoVV2F0Y2hNZXRhZGF0YVJlc3BvbnNlEi4KCG1ldGFkYXRhGAEgASgLMhwudGhhbHdlZy52MS5NZXRhZGF0YVJlc3BvbnNlKokCCgtQcm9ibGVtS2luZBIcChhQUk9CTEVNX0tJTkRfVU5TUEVDSUZJRUQQABIdChlQUk9CTEVNX0tJTkRfREFNQUdFRF9EQVRBEAESHwobUFJPQkxFTV9LSU5EX0RBVEFfU0VUX0FTSURFEAISGgoWUFJPQkxFTV9LSU5EX0ZVTExfRElTSxADEhwKGFBST0JMRU1fS0lORF9XUk9OR19DTE9DSxAEEhwKGFBST0JMRU1fS0lORF9VTlJFQUNIQUJMRRAFEiIKHlBST0JMRU1fS0lORF9XQUlUSU5HX1BBUlRJVElPThAGEiAKHFBST0JMRU1fS0lORF9VTktOT1dOX09VVENPTUUQBzK6AwoOQ2x1c3RlclNlcnZpY2USWgoPRGVzY3JpYmVDbHVzdGVyEiIudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZUNsdXN0ZXJSZXNwb25zZRJXCg5EZXNjcmliZUJyb2tlchIhLnRoYWx3ZWcudjEuRGVzY3JpYmVCcm9rZXJSZXF1ZXN0GiIudGhhbHdlZy52MS5EZXNjcmliZUJyb2tlclJlc3BvbnNlElQKDURlc2NyaWJlVXNhZ2USIC50aGFsd2VnLnYxLkRlc2NyaWJlVXNhZ2VSZXF1ZXN0GiEudGhhbHdlZy52MS5EZXNjcmliZVVzYWdlUmVzcG9uc2USRQoITWV0YWRhdGESGy50aGFsd2VnLnYxLk1ldGFkYXRhUmVxdWVzdBocLnRoYWx3ZWcudjEuTWV0YWRhdGFSZXNwb25zZRJWCg1XYXRjaE1ldGFkYXRhEiAudGhhbHdlZy52MS5XYXRjaE1ldGFkYXRhUmVxdWVzdBohLnRoYWx3ZWcudjEuV2F0Y2hNZXRhZGF0YVJlc3BvbnNlMAFCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_admin, file_thalweg_v1_common]);
 
 /**
  * Has no options.
@@ -583,6 +585,13 @@ export type LogDirectory = Message<"thalweg.v1.LogDirectory"> & {
    * @generated from field: string failure = 6;
    */
   failure: string;
+
+  /**
+   * The size of the file system, in bytes; 0 if it is not known.
+   *
+   * @generated from field: uint64 capacity_bytes = 7;
+   */
+  capacityBytes: bigint;
 };
 
 /**
@@ -591,6 +600,176 @@ export type LogDirectory = Message<"thalweg.v1.LogDirectory"> & {
  */
 export const LogDirectorySchema: GenMessage<LogDirectory> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_cluster, 9);
+
+/**
+ * What to measure.
+ *
+ * @generated from message thalweg.v1.DescribeUsageRequest
+ */
+export type DescribeUsageRequest = Message<"thalweg.v1.DescribeUsageRequest"> & {
+  /**
+   * The topic names, at most 1,000.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+
+  /**
+   * Whether to return each broker's description, and the sum of all its topics. This needs the right to describe
+   * the cluster.
+   *
+   * @generated from field: bool include_brokers = 2;
+   */
+  includeBrokers: boolean;
+};
+
+/**
+ * Describes the message thalweg.v1.DescribeUsageRequest.
+ * Use `create(DescribeUsageRequestSchema)` to create a new message.
+ */
+export const DescribeUsageRequestSchema: GenMessage<DescribeUsageRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_cluster, 10);
+
+/**
+ * The usage on each broker.
+ *
+ * @generated from message thalweg.v1.DescribeUsageResponse
+ */
+export type DescribeUsageResponse = Message<"thalweg.v1.DescribeUsageResponse"> & {
+  /**
+   * The brokers that are not fenced, by id.
+   *
+   * @generated from field: repeated thalweg.v1.BrokerUsage brokers = 1;
+   */
+  brokers: BrokerUsage[];
+};
+
+/**
+ * Describes the message thalweg.v1.DescribeUsageResponse.
+ * Use `create(DescribeUsageResponseSchema)` to create a new message.
+ */
+export const DescribeUsageResponseSchema: GenMessage<DescribeUsageResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_cluster, 11);
+
+/**
+ * The usage on one broker.
+ *
+ * @generated from message thalweg.v1.BrokerUsage
+ */
+export type BrokerUsage = Message<"thalweg.v1.BrokerUsage"> & {
+  /**
+   * The broker's id.
+   *
+   * @generated from field: int32 broker_id = 1;
+   */
+  brokerId: number;
+
+  /**
+   * Why the broker has not answered. The other fields are then not set.
+   *
+   * @generated from field: thalweg.v1.Error error = 2;
+   */
+  error?: Error | undefined;
+
+  /**
+   * Those of the named topics that have a replica on the broker, ordered by name.
+   *
+   * @generated from field: repeated thalweg.v1.Usage topics = 3;
+   */
+  topics: Usage[];
+
+  /**
+   * With include_brokers: the sum of all topics that are not internal.
+   *
+   * @generated from field: thalweg.v1.Usage total = 4;
+   */
+  total?: Usage | undefined;
+
+  /**
+   * With include_brokers: the broker's description.
+   *
+   * @generated from field: thalweg.v1.DescribeBrokerResponse broker = 5;
+   */
+  broker?: DescribeBrokerResponse | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.BrokerUsage.
+ * Use `create(BrokerUsageSchema)` to create a new message.
+ */
+export const BrokerUsageSchema: GenMessage<BrokerUsage> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_cluster, 12);
+
+/**
+ * The partitions of a topic on one broker. The counters of traffic begin at 0 when the broker opens a replica, so
+ * their sum can fall.
+ *
+ * @generated from message thalweg.v1.Usage
+ */
+export type Usage = Message<"thalweg.v1.Usage"> & {
+  /**
+   * The topic's name; empty in a sum.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The number of partitions that the broker leads.
+   *
+   * @generated from field: uint32 led_partitions = 2;
+   */
+  ledPartitions: number;
+
+  /**
+   * The size of these partitions, in bytes.
+   *
+   * @generated from field: uint64 log_bytes = 3;
+   */
+  logBytes: bigint;
+
+  /**
+   * The number of their offsets. Markers, aborted records and records that compaction has removed count too.
+   *
+   * @generated from field: uint64 offsets = 4;
+   */
+  offsets: bigint;
+
+  /**
+   * Records that producers have written.
+   *
+   * @generated from field: uint64 records_in = 5;
+   */
+  recordsIn: bigint;
+
+  /**
+   * Bytes that producers have written, as stored.
+   *
+   * @generated from field: uint64 bytes_in = 6;
+   */
+  bytesIn: bigint;
+
+  /**
+   * Records that consumers have read.
+   *
+   * @generated from field: uint64 records_out = 7;
+   */
+  recordsOut: bigint;
+
+  /**
+   * Bytes that consumers have read.
+   *
+   * @generated from field: uint64 bytes_out = 8;
+   */
+  bytesOut: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.Usage.
+ * Use `create(UsageSchema)` to create a new message.
+ */
+export const UsageSchema: GenMessage<Usage> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_cluster, 13);
 
 /**
  * The topics whose metadata is requested.
@@ -612,7 +791,7 @@ export type MetadataRequest = Message<"thalweg.v1.MetadataRequest"> & {
  * Use `create(MetadataRequestSchema)` to create a new message.
  */
 export const MetadataRequestSchema: GenMessage<MetadataRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 10);
+  messageDesc(file_thalweg_v1_cluster, 14);
 
 /**
  * The metadata that a client needs to send requests directly to leaders.
@@ -661,7 +840,7 @@ export type MetadataResponse = Message<"thalweg.v1.MetadataResponse"> & {
  * Use `create(MetadataResponseSchema)` to create a new message.
  */
 export const MetadataResponseSchema: GenMessage<MetadataResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 11);
+  messageDesc(file_thalweg_v1_cluster, 15);
 
 /**
  * The topics whose metadata is watched.
@@ -683,7 +862,7 @@ export type WatchMetadataRequest = Message<"thalweg.v1.WatchMetadataRequest"> & 
  * Use `create(WatchMetadataRequestSchema)` to create a new message.
  */
 export const WatchMetadataRequestSchema: GenMessage<WatchMetadataRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 12);
+  messageDesc(file_thalweg_v1_cluster, 16);
 
 /**
  * The metadata after a change.
@@ -704,7 +883,7 @@ export type WatchMetadataResponse = Message<"thalweg.v1.WatchMetadataResponse"> 
  * Use `create(WatchMetadataResponseSchema)` to create a new message.
  */
 export const WatchMetadataResponseSchema: GenMessage<WatchMetadataResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_cluster, 13);
+  messageDesc(file_thalweg_v1_cluster, 17);
 
 /**
  * Kinds of problems.
@@ -800,6 +979,16 @@ export const ClusterService: GenService<{
     methodKind: "unary";
     input: typeof DescribeBrokerRequestSchema;
     output: typeof DescribeBrokerResponseSchema;
+  },
+  /**
+   * Returns the sizes and the traffic of topics on each broker. For rates, call it twice.
+   *
+   * @generated from rpc thalweg.v1.ClusterService.DescribeUsage
+   */
+  describeUsage: {
+    methodKind: "unary";
+    input: typeof DescribeUsageRequestSchema;
+    output: typeof DescribeUsageResponseSchema;
   },
   /**
    * Returns the leaders of partitions and their endpoints. A client uses them to send requests directly to

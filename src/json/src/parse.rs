@@ -1,5 +1,5 @@
 //! Parses records that `consume -o json` has printed. The inverse of
-//! [`record_json`](crate::json::record_json).
+//! [`record_json`](crate::record_json).
 
 use base64::Engine;
 use serde_json::{Map, Value};
@@ -11,8 +11,11 @@ const FIELDS: [&str; 7] = ["headers", "key", "offset", "partition", "timestamp",
 /// An exported record, to be written again. Its old topic and offset are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Exported {
+    /// The key.
     pub key: Option<Vec<u8>>,
+    /// The value.
     pub value: Option<Vec<u8>>,
+    /// The name and the value of each header.
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// `None` if the record has no timestamp.
     pub timestamp: Option<Timestamp>,
@@ -89,7 +92,7 @@ fn header(header: Value) -> Result<(Vec<u8>, Option<Vec<u8>>), String> {
     if fields.is_empty() { Ok((key, value)) } else { Err(wrong()) }
 }
 
-/// Decodes bytes that [`bytes_json`](crate::json::bytes_json) has written.
+/// Decodes bytes that [`bytes_json`](crate::bytes_json) has written.
 fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, String> {
     match value {
         Value::Null => return Ok(None),
@@ -108,7 +111,7 @@ fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::record_json;
+    use crate::record_json;
     use serde_json::json;
     use thalweg_core::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
     use thalweg_core::compression::Compression;

@@ -1,22 +1,35 @@
-//! Records as JSON, for `consume` and `log dump`.
+//! Records as JSON, for `consume`, `log dump` and the HTTP API.
 
 use serde_json::{Value, json};
 use thalweg_core::batch::RecordView;
 
 /// Converts a record to a JSON object.
 pub fn record_json(partition: i32, record: &RecordView<'_>) -> Value {
-    let headers: Vec<Value> = record
-        .headers
-        .iter()
-        .map(|header| json!({"key": bytes_json(Some(header.key)), "value": bytes_json(header.value)}))
-        .collect();
+    let headers = record.headers.iter().map(|header| (header.key, header.value));
+    fields_json(
+        (partition, record.offset.get(), record.timestamp.as_millis()),
+        record.key,
+        record.value,
+        headers,
+    )
+}
+
+/// Like [`record_json`], for a record that is not in a batch.
+pub fn fields_json<'a>(
+    (partition, offset, timestamp): (i32, i64, i64),
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+) -> Value {
+    let headers =
+        headers.map(|(key, value)| json!({"key": bytes_json(Some(key)), "value": bytes_json(value)}));
     json!({
         "partition": partition,
-        "offset": record.offset.get(),
-        "timestamp": record.timestamp.as_millis(),
-        "key": bytes_json(record.key),
-        "value": bytes_json(record.value),
-        "headers": headers,
+        "offset": offset,
+        "timestamp": timestamp,
+        "key": bytes_json(key),
+        "value": bytes_json(value),
+        "headers": Vec::from_iter(headers),
     })
 }
 

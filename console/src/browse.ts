@@ -1,0 +1,154 @@
+/** The state of the list of records: pages, the search, and the live tail. */
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type Failure, toFailure } from "./api.js";
+import { parseFilter } from "./filter.js";
+import { pause } from "./load.js";
+import { Reader, type Row, type Source, type Start } from "./reader.js";
+
+/** The number of records that each step adds. */
+const PAGE = 50;
+/** A search stops after this many offsets, and asks whether to go on. */
+const SEARCH_STEP = 200_000;
+/** The list keeps at most this many records and bytes. */
+const MAX_ROWS = 500;
+const MAX_BYTES = 64 << 20;
+/** The least time between two fetches of new records, in milliseconds. */
+const LIVE_PAUSE_MS = 400;
+
+/** What the list shows. */
+export interface Listing {
+  rows: Row[];
+  /** The number of offsets that were looked at, and that there are. */
+  looked: number;
+  total: number;
+  found: number;
+  /** New records that were added, and that came too fast. */
+  arrived: number;
+  skipped: number;
+  isBusy: boolean;
+  /** Whether the live tail has pushed older records out, so that the next page would leave a gap. */
+  isCut: boolean;
+  notes: string[];
+  failure?: Failure;
+}
+
+/** The listing with its commands. */
+export interface Browser extends Listing {
+  more: () => void;
+  stop: () => void;
+}
+
+const OPENING: Listing = {
+  rows: [],
+  looked: 0,
+  total: 0,
+  found: 0,
+  arrived: 0,
+  skipped: 0,
+  isBusy: true,
+  isCut: false,
+  notes: [],
+};
+
+/** The bytes of a record's key, value and headers. */
+export function sizeOf({ record }: Row): number {
+  const headers = record.headers.reduce((total, { key, value }) => total + key.length + (value?.length ?? 0), 0);
+  return (record.key?.length ?? 0) + (record.value?.length ?? 0) + headers;
+}
+
+/** The first rows that fit the limits. */
+function fitting(rows: Row[]): Row[] {
+  let bytes = 0;
+  const beyond = rows.findIndex((row, index) => {
+    bytes += sizeOf(row);
+    return index >= MAX_ROWS || (index > 0 && bytes > MAX_BYTES);
+  });
+  return beyond < 0 ? rows : rows.slice(0, beyond);
+}
+
+/** Reads records. It begins again when `key` changes. With `isLive`, new records are added at the top. */
+export function useBrowser(key: string, source: Source, start: Start, filter: string, isLive: boolean): Browser {
+  const [listing, setListing] = useState(OPENING);
+  const [reader, setReader] = useState<Reader>();
+  const paging = useRef(new AbortController());
+  const change = (changes: (before: Listing) => Partial<Listing>): void =>
+    setListing((before) => ({ ...before, ...changes(before) }));
+
+  const readPage = async (open: (signal: AbortSignal) => Promise<Reader>): Promise<void> => {
+    paging.current = new AbortController();
+    const [{ signal }, accepts] = [paging.current, parseFilter(filter)];
+    change(() => ({ isBusy: true, failure: undefined }));
+    try {
+      const from = await open(signal);
+      const until = Math.max(0, from.unread - SEARCH_STEP);
+      let [wanted, bytes] = [PAGE, 0];
+      do {
+        const rows = await from.next(wanted, signal, accepts);
+        if (signal.aborted && paging.current.signal !== signal) return;
+        wanted -= rows.length;
+        bytes += rows.reduce((total, row) => total + sizeOf(row), 0);
+        const progress = { looked: from.total - from.unread, total: from.total, notes: [...from.notes] };
+        change((before) => ({
+          ...progress,
+          found: before.found + rows.length,
+          rows: fitting([...before.rows, ...rows].reverse()).reverse(),
+        }));
+      } while (wanted > 0 && bytes < MAX_BYTES / 4 && from.unread > until && !signal.aborted);
+    } catch (error) {
+      if (!signal.aborted) change(() => ({ failure: toFailure(error) }));
+    }
+    if (paging.current.signal === signal) change(() => ({ isBusy: false }));
+  };
+
+  // The key stands for the source, the start and the filter.
+  useEffect(() => {
+    setListing(OPENING);
+    setReader(undefined);
+    void readPage(async (signal) => {
+      const opened = await Reader.open(source, start, signal);
+      if (!signal.aborted) setReader(opened);
+      return opened;
+    });
+    return () => paging.current.abort();
+  }, [key]);
+
+  // Another filter has another reader.
+  useEffect(() => {
+    if (!reader || !isLive) return;
+    const stop = new AbortController();
+    const [{ signal }, accepts] = [stop, parseFilter(filter)];
+    const follow = async (): Promise<void> => {
+      while (!signal.aborted) {
+        try {
+          const arrived = (await reader.arrivals(signal)).filter(({ record }) => accepts(record));
+          change((before) => {
+            const rows = fitting([...arrived, ...before.rows]);
+            const isCut = before.isCut || rows.length < arrived.length + before.rows.length;
+            const notes = [...reader.notes];
+            return {
+              rows,
+              isCut,
+              notes,
+              arrived: before.arrived + arrived.length,
+              skipped: reader.skipped,
+              failure: undefined,
+            };
+          });
+          await pause(LIVE_PAUSE_MS, signal);
+        } catch (error) {
+          const failure = toFailure(error);
+          if (!signal.aborted) change(() => ({ failure }));
+          if (failure.kind === "refused") return;
+          await pause(5 * LIVE_PAUSE_MS, signal);
+        }
+      }
+    };
+    void follow();
+    return () => stop.abort();
+  }, [reader, isLive]);
+
+  const more = (): void => {
+    if (reader && !listing.isBusy) void readPage(async () => reader);
+  };
+  return { ...listing, more, stop: () => paging.current.abort() };
+}

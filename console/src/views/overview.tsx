@@ -1,0 +1,158 @@
+/** The state of the whole cluster. */
+import type { JSX } from "preact";
+import { AccessOperation } from "../../gen/access_pb.js";
+import type { DescribeClusterResponse, Problem } from "../../gen/cluster_pb.js";
+import { admin, cluster } from "../api.js";
+import { bytes, compact, count } from "../format.js";
+import { assess } from "../health.js";
+import { useLoad } from "../load.js";
+import { describeRight, onCluster, useMay } from "../rights.js";
+import { href } from "../route.js";
+import { Chart } from "../ui/chart.js";
+import { Banner, Card, Empty, Loaded, Name, None, Page, Stats } from "../ui/parts.js";
+import { type Column, Table } from "../ui/table.js";
+import { type Rates, useClusterUsage } from "../usage.js";
+import { BrokerTable } from "./brokers.js";
+import { PartitionTable } from "./partitions.js";
+import { CreateTopic } from "./topics.js";
+
+/** The charts of records and bytes per second. */
+export function RateCharts({ rates }: { rates: Rates[] }): JSX.Element {
+  return (
+    <div class="columns">
+      <Card title="Records per second">
+        <Chart
+          samples={rates}
+          format={compact}
+          lines={[
+            ["Written", (one) => one.recordsIn],
+            ["Read", (one) => one.recordsOut],
+          ]}
+        />
+      </Card>
+      <Card title="Bytes per second">
+        <Chart
+          samples={rates}
+          format={bytes}
+          base={1024}
+          lines={[
+            ["Written", (one) => one.bytesIn],
+            ["Read", (one) => one.bytesOut],
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}
+
+const PROBLEM_COLUMNS: Column<Problem>[] = [
+  ["Broker", (problem) => problem.brokerId],
+  ["Problem", (problem) => <Name text={problem.message} />, "prose"],
+  ["What to do", (problem) => <Name text={problem.remedy || "The cluster repairs this by itself."} />, "prose"],
+];
+
+/** The number of topics with offline or under-replicated partitions that are listed. */
+const MAX_UNHEALTHY_TOPICS = 20;
+
+function UnhealthyPartitions(): JSX.Element {
+  const found = useLoad("unhealthy", async (call) => {
+    const page = await admin.listTopics(
+      { onlyUnhealthy: true, includeInternal: true, pageSize: MAX_UNHEALTHY_TOPICS },
+      call,
+    );
+    const names = page.topics.map((topic) => topic.name);
+    const topics = names.length > 0 ? (await admin.describeTopics({ names }, call)).results : [];
+    const all = topics.flatMap(({ name, topic }) => topic?.partitions.map((state) => ({ topic: name, state })) ?? []);
+    const rows = all.filter(({ state }) => state.leaderId < 0 || state.isr.length < state.replicas.length);
+    const rank = ({ topic, state }: (typeof rows)[0]): number =>
+      (state.leaderId < 0 ? 0 : 2) + Number(topic.startsWith("__"));
+    return { rows: rows.sort((one, other) => rank(one) - rank(other)), hasMore: page.nextPageToken !== "" };
+  });
+  const all = <a href={href(["topics"], { only: "unhealthy" })}>All such topics</a>;
+  return (
+    <Card title="Partitions that need attention" actions={found.value?.hasMore && all}>
+      <Loaded from={found}>
+        {({ rows }) => (
+          <PartitionTable
+            rows={rows}
+            showsTopics
+            empty={<Empty title="They belong to topics that you may not see." />}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Figures({ state, logBytes }: { state: DescribeClusterResponse; logBytes?: number }): JSX.Element {
+  const { brokers, offlinePartitions: offline, underReplicatedPartitions: short } = state;
+  const running = brokers.filter((broker) => !broker.fenced).length;
+  return (
+    <Stats
+      items={[
+        ["Brokers running", `${running} of ${brokers.length}`, running < brokers.length ? "warning" : undefined],
+        ["Partitions", count(state.partitionCount)],
+        ["Offline", count(offline), offline > 0 ? "bad" : undefined],
+        ["Under-replicated", count(short), short > 0 ? "warning" : undefined],
+        ["Stored", logBytes === undefined ? <None key="none" /> : bytes(logBytes)],
+      ]}
+    />
+  );
+}
+
+/** The first view. */
+export function Overview(): JSX.Element {
+  const described = useLoad("cluster", (call) => cluster.describeCluster({}, call));
+  const first = useLoad("first topic", (call) => admin.listTopics({ pageSize: 1 }, call));
+  const right = onCluster(AccessOperation.DESCRIBE);
+  const mayDescribe = useMay(right);
+  const usage = useClusterUsage(mayDescribe === true).value;
+  const total = usage?.figures.get("");
+  return (
+    <Page title="Overview">
+      <Loaded from={described}>
+        {(state) => (
+          <>
+            <Banner {...assess(state)} />
+            {state.securityWarnings.map((warning) => (
+              <Banner key={warning} tone="neutral" state="Security:" next={warning} />
+            ))}
+            {first.value?.topics.length === 0 && (
+              <Card title="Get started">
+                <Empty title="There is no topic yet.">
+                  <p>A topic stores records. Create one, and write a record to it.</p>
+                  <CreateTopic />
+                </Empty>
+              </Card>
+            )}
+            <Figures state={state} logBytes={total?.logBytes} />
+            {mayDescribe === false ? (
+              <Banner
+                tone="neutral"
+                state="Rates, disks and problems are hidden."
+                next={`They need the right ${describeRight(right)}.`}
+              />
+            ) : (
+              <RateCharts rates={total?.rates ?? []} />
+            )}
+            {state.problems.length > 0 && (
+              <Card title="Problems">
+                <Table
+                  label="List of problems"
+                  rows={state.problems}
+                  columns={PROBLEM_COLUMNS}
+                  firstRows={10}
+                  keyOf={(one) => `${one.brokerId} ${one.kind} ${one.subject}`}
+                />
+              </Card>
+            )}
+            <Card title="Brokers">
+              <BrokerTable brokers={state.brokers} usage={usage} />
+            </Card>
+            {state.offlinePartitions + state.underReplicatedPartitions > 0 && <UnhealthyPartitions />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

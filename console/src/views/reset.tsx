@@ -1,0 +1,149 @@
+/** Moves the offsets of a group, after a preview. */
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { OffsetSpec } from "../../gen/consumer_pb.js";
+import type { GroupDescription, ResetOffsetsRequestSchema, ResetResult } from "../../gen/group_pb.js";
+import { groups } from "../api.js";
+import { count, plural } from "../format.js";
+import { useLoad, useSettled } from "../load.js";
+import { type Closable, Dialog, Field, type Values } from "../ui/form.js";
+import { Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
+import { type Column, Table } from "../ui/table.js";
+
+type Request = MessageInitShape<typeof ResetOffsetsRequestSchema>;
+
+/** The new position. `undefined` while its field is not filled in. */
+function target({ to = "latest", number = "", time = "" }: Values): Request["to"] {
+  if (to === "offset" || to === "shiftBy")
+    return /^-?\d{1,18}$/.test(number) ? { case: to, value: BigInt(number) } : undefined;
+  if (to !== "time")
+    return { case: "position", value: { spec: to === "latest" ? OffsetSpec.LATEST : OffsetSpec.EARLIEST } };
+  const ms = Date.parse(time);
+  return Number.isNaN(ms)
+    ? undefined
+    : { case: "position", value: { spec: OffsetSpec.TIMESTAMP, timestampMs: BigInt(ms) } };
+}
+
+function effect({ before, after, error }: ResetResult): JSX.Element | string {
+  if (error)
+    return (
+      <span class="bad">
+        <Name text={error.message} />
+      </span>
+    );
+  if (before === undefined || before === after) return <None>No change</None>;
+  return after > before
+    ? `Skips ${plural(after - before, "record")}`
+    : `Reads ${plural(before - after, "record")} again`;
+}
+
+const COLUMNS: Column<ResetResult>[] = [
+  ["Topic", (row) => row.topic, "name"],
+  ["Partition", (row) => row.partition, "number"],
+  ["Now", (row) => (row.before === undefined ? <None /> : count(row.before)), "number"],
+  ["New", (row) => (row.error ? <None /> : count(row.after)), "number"],
+  ["Effect", effect, "prose"],
+];
+
+/** The dialog. Its preview is the broker's dry run. */
+export function ResetDialog({
+  group,
+  onDone,
+  close,
+}: Closable & { group: GroupDescription; onDone: () => void }): JSX.Element {
+  const [values, setValues] = useState<Values>({});
+  const settled = useSettled(values);
+  const request = {
+    groupId: group.groupId,
+    to: target(settled),
+    topics: settled.topic ? [{ topic: settled.topic }] : [],
+  };
+  const hasMembers = group.members.length > 0;
+  const canPreview = request.to !== undefined && !hasMembers;
+  const preview = useLoad(
+    JSON.stringify([settled, canPreview]),
+    async (call) => (canPreview ? (await groups.resetOffsets({ ...request, dryRun: true }, call)).results : []),
+    0,
+  );
+  const reset = async (): Promise<string> => {
+    const { results } = await groups.resetOffsets(request);
+    onDone();
+    const failed = results.filter((result) => result.error);
+    if (failed[0])
+      throw new Error(
+        `${count(failed.length)} of ${plural(results.length, "offset")} did not change: ${failed[0].error?.message}`,
+      );
+    return `Reset ${plural(results.length, "offset")}.`;
+  };
+  const { to } = values;
+  // Only what the preview shows can be done.
+  const isBlocked = values !== settled || !preview.value?.length;
+  return (
+    <Dialog
+      title={`Reset the offsets of ${group.groupId}`}
+      submit="Reset"
+      isDangerous
+      isBlocked={isBlocked}
+      onChange={setValues}
+      onSubmit={reset}
+      close={close}
+    >
+      <div class="columns">
+        <Field label="Move to">
+          <select name="to">
+            <option value="latest">The end: skip everything</option>
+            <option value="earliest">The start: read all again</option>
+            <option value="time">A time</option>
+            <option value="offset">An offset</option>
+            <option value="shiftBy">Some records on or back</option>
+          </select>
+        </Field>
+        <Field label="Topic">
+          <select name="topic">
+            <option value="">All its topics</option>
+            {[...new Set(group.partitions.map((one) => one.topic))].map((topic) => (
+              <option key={topic}>{topic}</option>
+            ))}
+          </select>
+        </Field>
+      </div>
+      {to === "time" && (
+        <Field label="Time" hint="In your time zone.">
+          <input name="time" type="datetime-local" step={1} required />
+        </Field>
+      )}
+      {to === "offset" && (
+        <Field label="Offset">
+          <input name="number" type="number" min={0} required />
+        </Field>
+      )}
+      {to === "shiftBy" && (
+        <Field label="Records" hint="A negative number goes back.">
+          <input name="number" type="number" required />
+        </Field>
+      )}
+      <h3>Preview</h3>
+      {hasMembers ? (
+        <Banner
+          tone="warning"
+          state={`The group has ${plural(group.members.length, "member")}.`}
+          next="Stop its consumers first. The preview then appears here."
+        />
+      ) : (
+        <Loaded from={preview}>
+          {(rows) => (
+            <Table
+              label="Preview"
+              rows={rows}
+              columns={COLUMNS}
+              firstRows={10}
+              keyOf={(row) => `${row.topic} ${row.partition}`}
+              empty={<Empty title="Nothing would change yet." />}
+            />
+          )}
+        </Loaded>
+      )}
+    </Dialog>
+  );
+}

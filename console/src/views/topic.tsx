@@ -1,0 +1,122 @@
+/** One topic, with its tabs. */
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { AccessOperation } from "../../gen/access_pb.js";
+import type { Topic as Described } from "../../gen/admin_pb.js";
+import { admin } from "../api.js";
+import { bytes, compact, count } from "../format.js";
+import { useLoad } from "../load.js";
+import { onTopic } from "../rights.js";
+import { href, type Params } from "../route.js";
+import { Action, type Closable, Dialog, Field } from "../ui/form.js";
+import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
+import { type Figures, useTopicUsage } from "../usage.js";
+import { GroupList } from "./groups.js";
+import { Messages } from "./messages.js";
+import { RateCharts } from "./overview.js";
+import { Partitions } from "./partitions.js";
+import { Settings } from "./settings.js";
+import { WriteRecord } from "./write.js";
+
+const TABS = ["Messages", "Partitions", "Groups", "Rates", "Settings"];
+
+function DeleteDialog({ name, close }: Closable & { name: string }): JSX.Element {
+  const [typed, setTyped] = useState<string>();
+  const remove = async (): Promise<string> => {
+    await admin.deleteTopics({ names: [name] });
+    location.assign(href(["topics"]));
+    return `Deleted the topic ${name}.`;
+  };
+  return (
+    <Dialog
+      title={`Delete ${name}`}
+      submit="Delete for ever"
+      isDangerous
+      isBlocked={typed !== name}
+      onChange={(values) => setTyped(values.name)}
+      onSubmit={remove}
+      close={close}
+    >
+      <p>All its records are deleted. This cannot be undone.</p>
+      <Field label="Type the topic's name">
+        <input name="name" autocomplete="off" autocapitalize="none" />
+      </Field>
+    </Dialog>
+  );
+}
+
+function Tab({
+  tab,
+  topic,
+  figures,
+  params,
+}: {
+  tab: string;
+  topic: Described;
+  figures?: Figures;
+  params: Params;
+}): JSX.Element {
+  switch (tab) {
+    case "partitions":
+      return <Partitions topic={topic} />;
+    case "groups":
+      return <GroupList topic={topic.name} params={params} />;
+    case "rates":
+      return <RateCharts rates={figures?.rates ?? []} />;
+    case "settings":
+      return <Settings topic={topic.name} filter={params.q ?? ""} />;
+    default:
+      return <Messages topic={topic} params={params} />;
+  }
+}
+
+/** The view of one topic. */
+export function Topic({ name, params }: { name: string; params: Params }): JSX.Element {
+  const described = useLoad(
+    name,
+    async (call) => (await admin.describeTopics({ names: [name] }, call)).results[0]?.topic,
+  );
+  const figures = useTopicUsage(described.value ? [name] : []).value?.figures.get(name);
+  const rates = figures?.rates.at(-1);
+  const tab = params.tab ?? "messages";
+  const tabs = TABS.map((title) => ({
+    title,
+    href: href(["topics", name], { tab: title.toLowerCase() }),
+    isCurrent: title.toLowerCase() === tab,
+  }));
+  const actions = described.value && !described.value.internal && (
+    <>
+      <WriteRecord topic={described.value} />
+      <Action
+        label="Delete"
+        subject="topic"
+        kind="danger"
+        needs={onTopic(AccessOperation.DELETE, name)}
+        dialog={(close) => <DeleteDialog name={name} close={close} />}
+      />
+    </>
+  );
+  return (
+    <Page title={name} parent={{ title: "Topics", href: href(["topics"]) }} actions={actions}>
+      <Loaded from={described}>
+        {(topic) =>
+          topic && (
+            <>
+              <Stats
+                items={[
+                  ["Records", figures ? count(figures.offsets) : "…"],
+                  ["Size", figures ? bytes(figures.logBytes) : "…"],
+                  ["Written", rates ? `${compact(rates.recordsIn)}/s` : "…"],
+                  ["Partitions", count(topic.partitions.length)],
+                  ["Replicas", topic.replicationFactor],
+                ]}
+              />
+              <Tabs label="Parts of the topic" tabs={tabs} />
+              <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} />
+            </>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,111 @@
+//! DescribeUsage: the sizes and the traffic of topics, from all brokers.
+
+use crate::caller::Caller;
+use crate::forward::Forwarder;
+use crate::local::Local;
+use crate::operations::describe_this_broker;
+use futures_util::{StreamExt, stream};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::BrokerId;
+use thalweg_partition::errors;
+use thalweg_partition::replicas::Partition;
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
+use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::blocking;
+use tokio::time::Instant;
+
+/// The most topics in one request.
+const MAX_TOPICS: usize = 1_000;
+/// How long the other brokers have for their answers.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// How many brokers are asked at the same time.
+const MAX_CONCURRENT_CALLS: usize = 32;
+
+/// Asks all brokers that are not fenced.
+pub async fn of_cluster(
+    forwarder: &Arc<Forwarder>,
+    caller: &Caller,
+    request: v1::DescribeUsageRequest,
+) -> Result<v1::DescribeUsageResponse, ApiError> {
+    if request.topics.len() > MAX_TOPICS {
+        return Err(ApiError::invalid("topics", format!("name at most {MAX_TOPICS} topics")));
+    }
+    let until = caller.cap(Instant::now() + TIME_LIMIT);
+    let ask = |id: BrokerId| {
+        let (forwarder, request) = (Arc::clone(forwarder), request.clone());
+        async move {
+            let call = |channel, request| async move {
+                ReplicationServiceClient::new(channel).describe_own_usage(request).await
+            };
+            let usage = if id == forwarder.local.config.node_id {
+                of_broker(Arc::clone(&forwarder.local), request).await
+            } else {
+                let request = internal::DescribeOwnUsageRequest { request: Some(request) };
+                let answer = forwarder.peers.call(id, until, request, call).await;
+                answer.map(|answer| answer.usage.unwrap_or_default()).map_err(|failure| failure.into_error())
+            };
+            let failed =
+                |error: ApiError| v1::BrokerUsage { error: Some(error.to_proto()), ..Default::default() };
+            v1::BrokerUsage { broker_id: id.get(), ..usage.unwrap_or_else(failed) }
+        }
+    };
+    let image = forwarder.engine.metadata.snapshot();
+    let alive = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
+    let brokers = stream::iter(alive).map(ask).buffered(MAX_CONCURRENT_CALLS).collect().await;
+    Ok(v1::DescribeUsageResponse { brokers })
+}
+
+/// The usage of this broker.
+pub async fn of_broker(
+    local: Arc<Local>,
+    request: v1::DescribeUsageRequest,
+) -> Result<v1::BrokerUsage, ApiError> {
+    // It looks at all partitions, and queries the file systems.
+    let measured = blocking::run(move || {
+        let (topics, total) = count(&local, &request.topics);
+        v1::BrokerUsage {
+            topics,
+            total: request.include_brokers.then_some(total),
+            broker: request.include_brokers.then(|| describe_this_broker(&local)),
+            ..Default::default()
+        }
+    });
+    measured.await.map_err(|error| errors::internal("the usage could not be measured", error))
+}
+
+/// The usage of each of these topics that has a replica here, and that of all topics that are not internal.
+fn count(local: &Local, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
+    let mut topics: BTreeMap<&str, Option<v1::Usage>> =
+        names.iter().map(|name| (name.as_str(), None)).collect();
+    let (mut total, image) = (v1::Usage::default(), local.engine.metadata.snapshot());
+    for partition in local.engine.replicas.served() {
+        let topic = partition.topic_partition().topic.as_str();
+        if let Some(usage) = topics.get_mut(topic) {
+            add(
+                usage.get_or_insert_with(|| v1::Usage { topic: topic.to_owned(), ..Default::default() }),
+                &partition,
+            );
+        }
+        if image.topic(topic).is_some_and(|topic| !topic.internal) {
+            add(&mut total, &partition);
+        }
+    }
+    (topics.into_values().flatten().collect(), total)
+}
+
+fn add(usage: &mut v1::Usage, partition: &Partition) {
+    let (traffic, log) = (partition.traffic(), partition.log());
+    usage.records_in += traffic.records_in();
+    usage.bytes_in += traffic.bytes_in();
+    usage.records_out += traffic.records_out();
+    usage.bytes_out += traffic.bytes_out();
+    if partition.leading().is_some() {
+        usage.led_partitions += 1;
+        usage.log_bytes += log.size_bytes();
+        usage.offsets +=
+            u64::try_from(log.high_watermark().get() - log.log_start_offset().get()).unwrap_or(0);
+    }
+}

@@ -1,0 +1,104 @@
+//! `thalweg topic usage`: the sizes of topics, and their rates in one second.
+
+use crate::connect::refused;
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_lines, table};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use thalweg_client::{Admin, proto};
+
+/// The time between the two measurements.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The most topics in one request.
+const MAX_TOPICS: usize = 1_000;
+
+/// The usage of each topic on each broker, and when it was measured.
+type Measured = BTreeMap<(String, i32), (proto::Usage, Instant)>;
+
+/// The figures of one topic.
+#[derive(Default)]
+struct Figures {
+    led_partitions: u32,
+    log_bytes: u64,
+    offsets: u64,
+    /// Records and bytes written, and records and bytes read.
+    per_second: [f64; 4],
+}
+
+/// Shows these topics. Without names, shows all.
+pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+    let topics = admin.describe_topics(names).await.map_err(|error| refused(error, None))?;
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+    let before = measure(admin, &names).await?;
+    tokio::time::sleep(INTERVAL).await;
+    let mut figures: BTreeMap<String, Figures> =
+        names.iter().map(|name| (name.clone(), Figures::default())).collect();
+    for (key, (now, at)) in measure(admin, &names).await? {
+        let sum = figures.entry(key.0.clone()).or_default();
+        sum.led_partitions += now.led_partitions;
+        sum.log_bytes += now.log_bytes;
+        sum.offsets += now.offsets;
+        let Some((earlier, since)) = before.get(&key) else { continue };
+        let counters =
+            |usage: &proto::Usage| [usage.records_in, usage.bytes_in, usage.records_out, usage.bytes_out];
+        for (rate, (now, earlier)) in
+            sum.per_second.iter_mut().zip(counters(&now).into_iter().zip(counters(earlier)))
+        {
+            *rate += now.saturating_sub(earlier) as f64 / (at - *since).as_secs_f64();
+        }
+    }
+    for topic in
+        topics.iter().filter(|topic| (figures[&topic.name].led_partitions as usize) < topic.partitions.len())
+    {
+        eprintln!("note: some partitions of {} have no leader that answers, and are not counted", topic.name);
+    }
+    match global.output {
+        OutputFormat::Json => print_json(&figures.iter().map(to_json).collect()),
+        OutputFormat::Text => {
+            let head = ["TOPIC", "SIZE", "OFFSETS", "RECORDS IN/S", "MB IN/S", "RECORDS OUT/S", "MB OUT/S"];
+            print_lines(table(&Vec::from_iter(
+                [head.map(str::to_owned).to_vec()].into_iter().chain(figures.iter().map(to_row)),
+            )))
+        }
+    }
+}
+
+async fn measure(admin: &Admin, names: &[String]) -> Result<Measured, CliError> {
+    let mut measured = Measured::new();
+    for some in names.chunks(MAX_TOPICS) {
+        let brokers = admin.describe_usage(some).await.map_err(|error| refused(error, None))?;
+        let at = Instant::now();
+        for proto::BrokerUsage { broker_id, topics, .. } in brokers {
+            measured.extend(topics.into_iter().map(|usage| ((usage.topic.clone(), broker_id), (usage, at))));
+        }
+    }
+    Ok(measured)
+}
+
+fn to_json((name, figures): (&String, &Figures)) -> Value {
+    let [records_in, bytes_in, records_out, bytes_out] = figures.per_second.map(|rate| rate.round() as u64);
+    json!({
+        "name": name,
+        "log_bytes": figures.log_bytes,
+        "offsets": figures.offsets,
+        "records_in_per_second": records_in,
+        "bytes_in_per_second": bytes_in,
+        "records_out_per_second": records_out,
+        "bytes_out_per_second": bytes_out,
+    })
+}
+
+fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
+    let [records_in, bytes_in, records_out, bytes_out] = figures.per_second;
+    vec![
+        name.clone(),
+        format!("{:.1} MB", figures.log_bytes as f64 / 1e6),
+        figures.offsets.to_string(),
+        format!("{records_in:.0}"),
+        format!("{:.2}", bytes_in / 1e6),
+        format!("{records_out:.0}"),
+        format!("{:.2}", bytes_out / 1e6),
+    ]
+}

@@ -1,0 +1,136 @@
+//! [`HttpError`]: a failure as JSON, with its code and what to do about it.
+
+use crate::json_response;
+use http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::{HeaderValue, Response, StatusCode};
+use serde_json::{Value, json};
+use thalweg_core::{ErrorCode, Retriable};
+use thalweg_proto::{ApiError, grpc_code};
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+/// The type of all answers but lists of records.
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// Why a request has failed.
+#[derive(Debug, Clone)]
+pub(crate) struct HttpError {
+    pub(crate) status: StatusCode,
+    error: Box<ApiError>,
+    remedy: &'static str,
+    /// With 405: the methods of the path.
+    allowed: Option<&'static str>,
+}
+
+impl HttpError {
+    /// A request that is not passed on.
+    pub(crate) fn refused(status: StatusCode, message: impl Into<String>, remedy: &'static str) -> HttpError {
+        let code = match status {
+            StatusCode::FORBIDDEN => ErrorCode::PermissionDenied,
+            StatusCode::PAYLOAD_TOO_LARGE => ErrorCode::MessageTooLarge,
+            _ => ErrorCode::InvalidRequest,
+        };
+        HttpError { status, error: Box::new(ApiError::new(code, message)), remedy, allowed: None }
+    }
+
+    /// A request with a wrong parameter or body.
+    pub(crate) fn invalid(message: impl Into<String>, remedy: &'static str) -> HttpError {
+        HttpError::refused(StatusCode::BAD_REQUEST, message, remedy)
+    }
+
+    /// A request with another method than these.
+    pub(crate) fn wrong_method(allowed: &'static str) -> HttpError {
+        let message = format!("this path has only the methods {allowed}");
+        let remedy = "records are at /topics/NAME/records; /openapi.json describes all paths";
+        HttpError {
+            allowed: Some(allowed),
+            ..HttpError::refused(StatusCode::METHOD_NOT_ALLOWED, message, remedy)
+        }
+    }
+
+    /// Whether a write with this error may have happened.
+    pub(crate) fn maybe_written(&self) -> bool {
+        self.status.is_server_error() && self.error.maybe_written()
+    }
+
+    /// The value of the field `error`.
+    pub(crate) fn to_json(&self) -> Value {
+        json!({
+            "code": self.error.code.as_str(),
+            "message": self.error.message,
+            "remedy": self.remedy,
+            "retriable": self.status.is_server_error() && self.error.retriable() != Retriable::No
+                || self.status == StatusCode::TOO_MANY_REQUESTS,
+        })
+    }
+
+    pub(crate) fn into_response(self) -> Response<Body> {
+        self.respond_with(&json!({"error": self.to_json()}))
+    }
+
+    /// The answer with the status and the headers of this error.
+    pub(crate) fn respond_with(&self, body: &Value) -> Response<Body> {
+        let mut response = json_response(self.status, body);
+        let header = match self.status {
+            StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, "Bearer")),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, "1")),
+            _ => self.allowed.map(|methods| (ALLOW, methods)),
+        };
+        response.headers_mut().extend(header.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        response
+    }
+}
+
+impl From<ApiError> for HttpError {
+    fn from(error: ApiError) -> HttpError {
+        let status = match grpc_code(error.code) {
+            _ if error.code == ErrorCode::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+            _ if error.retriable() != Retriable::No => StatusCode::SERVICE_UNAVAILABLE,
+            Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        HttpError { status, remedy: remedy(error.code, status), error: Box::new(error), allowed: None }
+    }
+}
+
+impl From<Status> for HttpError {
+    fn from(status: Status) -> HttpError {
+        let of_transport = || {
+            let code = match status.code() {
+                Code::DeadlineExceeded | Code::Cancelled => ErrorCode::RequestTimedOut,
+                Code::ResourceExhausted => ErrorCode::Throttled,
+                _ => ErrorCode::Internal,
+            };
+            ApiError::new(code, status.message())
+        };
+        ApiError::from_status(&status).unwrap_or_else(of_transport).into()
+    }
+}
+
+fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
+    match (code, status) {
+        (ErrorCode::UnknownTopic, _) => {
+            "list the topics with GET /topics, or create this one with PUT /topics/NAME"
+        }
+        (ErrorCode::UnknownPartition, _) => "GET /topics tells the number of partitions; the first one is 0",
+        (ErrorCode::TopicAlreadyExists, _) => "use that topic, or choose another name",
+        (ErrorCode::OffsetOutOfRange, _) => "choose an offset in that range, or from=earliest",
+        (ErrorCode::MessageTooLarge, _) => "send less at once, or raise the topic's max.message.bytes",
+        (_, StatusCode::UNAUTHORIZED) => {
+            "send \"Authorization: Bearer TOKEN\"; `thalweg token create USER` makes a token"
+        }
+        (_, StatusCode::FORBIDDEN) => "ask an administrator for this right: `thalweg acl add`",
+        (_, StatusCode::TOO_MANY_REQUESTS) => "wait a second, and send the request again",
+        (_, StatusCode::INTERNAL_SERVER_ERROR) => "the broker's log has the details",
+        _ if status.is_server_error() => {
+            "send the request again; if it keeps failing, see `thalweg cluster health`"
+        }
+        _ => "correct the request as the message says; /openapi.json describes it",
+    }
+}

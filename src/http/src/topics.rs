@@ -1,0 +1,84 @@
+//! Lists and creates topics.
+
+use crate::body::as_utf8;
+use crate::error::HttpError;
+use crate::json_response;
+use crate::query::Query;
+use crate::upstream::Upstream;
+use http::{Response, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use thalweg_proto::v1;
+use thalweg_proto::v1::admin_service_client::AdminServiceClient;
+use tonic::body::Body;
+
+/// Serves `GET /topics`.
+pub(crate) async fn list(upstream: Upstream, mut query: Query) -> Result<Response<Body>, HttpError> {
+    let request = v1::ListTopicsRequest {
+        name_contains: query.text("search")?,
+        page_size: query.number("page_size")?.unwrap_or(0),
+        page_token: query.text("page_token")?,
+        ..Default::default()
+    };
+    query.finish()?;
+    let page = AdminServiceClient::new(upstream).list_topics(request).await?.into_inner();
+    let topics = page
+        .topics
+        .iter()
+        .map(|topic| topic_json(&topic.name, topic.partition_count, topic.replication_factor));
+    let next = Some(page.next_page_token).filter(|token| !token.is_empty());
+    Ok(json_response(StatusCode::OK, &json!({"topics": Vec::from_iter(topics), "next_page_token": next})))
+}
+
+/// The body of `PUT /topics/NAME`.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct NewTopic {
+    partitions: Option<i32>,
+    replication_factor: Option<i32>,
+    configs: BTreeMap<String, Value>,
+}
+
+/// Serves `PUT /topics/NAME`. The numbers can be in the query or in the body.
+pub(crate) async fn create(
+    upstream: Upstream,
+    name: &str,
+    mut query: Query,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    let wanted: NewTopic = match as_utf8(body)?.trim_ascii() {
+        [] => NewTopic::default(),
+        json => serde_json::from_slice(json).map_err(|error| {
+            let remedy = r#"send no body, or JSON like {"partitions": 3, "configs": {"retention.ms": "7d"}}"#;
+            HttpError::invalid(format!("the body does not describe a topic: {error}"), remedy)
+        })?,
+    };
+    let mut once = |name, in_body: Option<i32>| match (query.number(name)?, in_body) {
+        (Some(_), Some(_)) => {
+            Err(HttpError::invalid(format!("{name} is in the URL and in the body"), "remove one"))
+        }
+        (in_query, _) => Ok(in_query.or(in_body)),
+    };
+    let as_text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let topic = v1::NewTopic {
+        name: name.to_owned(),
+        partitions: once("partitions", wanted.partitions)?,
+        replication_factor: once("replication_factor", wanted.replication_factor)?,
+        configs: wanted.configs.into_iter().map(|(key, value)| (key, as_text(value))).collect(),
+        ..Default::default()
+    };
+    query.finish()?;
+    let request = v1::CreateTopicsRequest { topics: vec![topic], validate_only: false };
+    // The error of the only topic is that of the call.
+    let created = AdminServiceClient::new(upstream).create_topics(request).await?.into_inner().results.pop();
+    let created = created.unwrap_or_default();
+    Ok(json_response(
+        StatusCode::CREATED,
+        &topic_json(name, created.partition_count, created.replication_factor),
+    ))
+}
+
+fn topic_json(name: &str, partitions: i32, replication_factor: i32) -> Value {
+    json!({"name": name, "partitions": partitions, "replication_factor": replication_factor})
+}

@@ -1,0 +1,44 @@
+//! [`Upstream`]: the broker's gRPC services, called on behalf of one HTTP request.
+
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{Extensions, HeaderValue, Request, Response};
+use std::convert::Infallible;
+use std::task::{Context, Poll};
+use thalweg_runtime::server::Calls;
+use tonic::body::Body;
+use tower::Service;
+
+/// A transport for the generated clients. Each call has the request's credential and connection.
+#[derive(Clone)]
+pub(crate) struct Upstream {
+    calls: Calls,
+    /// The values of the header `authorization`.
+    pub(crate) credentials: Vec<HeaderValue>,
+    connection: Extensions,
+}
+
+impl Upstream {
+    pub(crate) fn new(calls: Calls, head: &Parts) -> Upstream {
+        let credentials = head.headers.get_all(AUTHORIZATION).iter().cloned().collect();
+        Upstream { calls, credentials, connection: head.extensions.clone() }
+    }
+}
+
+impl Service<Request<Body>> for Upstream {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = <Calls as Service<Request<Body>>>::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.calls.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        for credential in &self.credentials {
+            request.headers_mut().append(AUTHORIZATION, credential.clone());
+        }
+        request.extensions_mut().extend(self.connection.clone());
+        self.calls.call(request)
+    }
+}

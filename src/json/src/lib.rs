@@ -1,0 +1,8 @@
+//! Records as JSON lines. Bytes are a string if they are UTF-8, and `{"base64": …}` otherwise.
+#![forbid(unsafe_code)]
+
+mod parse;
+mod print;
+
+pub use parse::{Exported, is_export, parse};
+pub use print::{bytes_json, fields_json, record_json};

@@ -1,0 +1,300 @@
+//! The HTTP API and gRPC-Web. `scripts/check-console` tries the page in a browser.
+
+use crate::harness::{Api, Cluster, Dev, Setup, Transactional, free_ports, within};
+use serde_json::{Value, json};
+use thalweg_proto::v1;
+use thalweg_tests::http::{self, HttpAnswer};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpStream;
+use tonic_prost::prost::Message;
+
+const JSON_LINES: &str = "content-type: application/x-ndjson";
+
+/// The HTTP port of a broker.
+pub struct Web(pub String);
+
+impl Web {
+    /// A port that is free now.
+    pub fn free() -> Web {
+        Web(format!("127.0.0.1:{}", free_ports(1)[0]))
+    }
+
+    pub async fn call(&self, line: &str, headers: &[&str], body: impl AsRef<[u8]>) -> HttpAnswer {
+        let stream = TcpStream::connect(&self.0).await.unwrap();
+        within(line, http::call(stream, line, headers, body.as_ref())).await.unwrap()
+    }
+
+    /// Calls a method of `thalweg.v1` with gRPC-Web. Returns the first message, or the gRPC status.
+    pub async fn grpc<A: Message + Default>(
+        &self,
+        method: &str,
+        headers: &[&str],
+        request: impl Message,
+    ) -> Result<A, String> {
+        let frame =
+            [&[0][..], &(request.encoded_len() as u32).to_be_bytes(), &request.encode_to_vec()].concat();
+        let headers = [headers, &["content-type: application/grpc-web+proto"]].concat();
+        let answer = self.call(&format!("POST /thalweg.v1.{method}"), &headers, frame).await;
+        match answer.body.split_first_chunk() {
+            Some(([0, a, b, c, d], rest)) => {
+                Ok(A::decode(&rest[..u32::from_be_bytes([*a, *b, *c, *d]) as usize]).unwrap())
+            }
+            _ => Err(answer.header("grpc-status").map_or(format!("HTTP {}", answer.status), str::to_owned)),
+        }
+    }
+
+    /// The values of the records that a read returns.
+    async fn values(&self, query: &str) -> Vec<Value> {
+        let answer = self.call(&format!("GET /topics/t/records?{query}"), &[], "").await;
+        assert_eq!(answer.status, 200, "{:?}", answer.json());
+        serde_json::Deserializer::from_slice(&answer.body)
+            .into_iter::<Value>()
+            .map(|line| line.unwrap()["value"].take())
+            .collect()
+    }
+}
+
+/// Starts `dev` with the topic `t`, which has two partitions.
+async fn start() -> (Dev, Web) {
+    let web = Web::free();
+    let variables =
+        vec![("THALWEG_HTTP_LISTEN", web.0.clone()), ("THALWEG_HTTP_HOST", "console.example".to_owned())];
+    let dev = Dev::start_with_variables(variables);
+    let created =
+        web.call("PUT /topics/t", &[], r#"{"partitions": 2, "configs": {"max.message.bytes": 2000}}"#).await;
+    assert_eq!(
+        (created.status, created.json()),
+        (201, json!({"name": "t", "partitions": 2, "replication_factor": 1}))
+    );
+    (dev, web)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_look_as_in_the_command_line_and_can_be_written_again() {
+    let (mut dev, web) = start().await;
+    let written = web.call("POST /topics/t/records?partition=1&key=%FFk&header=a:b+c", &[], b"\xfe\n").await;
+    assert_eq!(written.json(), json!({"written": 1, "records": [{"partition": 1, "offset": 0}]}));
+    let lines = "{\"value\":\"grün\",\"partition\":1,\"timestamp\":5}\r\n\n{\"value\":null,\"partition\":1}";
+    assert_eq!(web.call("POST /topics/t/records", &[JSON_LINES], lines).await.json()["written"], 2);
+    dev.kill();
+    dev.restart();
+    let read = web.call("GET /topics/t/records", &[], "").await.body;
+    let printed =
+        dev.cli(&["consume", "t", "--from-beginning", "--until-end", "-o", "json"]).run().ok().text();
+    assert_eq!((str::from_utf8(&read).unwrap(), printed.lines().count()), (printed.as_str(), 3));
+
+    assert_eq!(web.call("PUT /topics/copy?partitions=2", &[], "").await.status, 201);
+    assert_eq!(web.call("POST /topics/copy/records?keep_partitions", &[JSON_LINES], &read).await.status, 200);
+    let copy = web.call("GET /topics/copy/records", &[], "").await.body;
+    assert_eq!(String::from_utf8(copy).unwrap(), printed.replace(r#""topic":"t""#, r#""topic":"copy""#));
+    assert_eq!(web.values("partition=1&from=1&max_records=1").await, ["grün"]);
+    assert_eq!(web.values("from=2999-01-01T00:00:00+01:00").await, [0; 0]);
+    let page = web.call("GET /topics?page_size=1", &[], "").await.json();
+    assert_eq!((&page["topics"][0]["name"], &page["next_page_token"]), (&json!("copy"), &json!("copy")));
+    assert_eq!(
+        web.call("GET /topics?search=OP", &[], "").await.json()["topics"].as_array().unwrap().len(),
+        1
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_gets_committed_records_and_the_end_of_the_broker_as_its_last_line() {
+    let (mut dev, web) = start().await;
+    let mut stream = TcpStream::connect(&web.0).await.unwrap();
+    http::send(&mut stream, "GET /topics/t/records?follow&isolation=read_committed", &[], b"").await.unwrap();
+    let mut lines = BufReader::new(stream).lines();
+    let mut next = async || within("a line", lines.next_line()).await.unwrap().unwrap();
+    while !next().await.is_empty() {}
+    let mut producer = Transactional::open(&Api::connect(&dev).await, "a").await;
+    producer.write("t", 0, &["aborted"]).await.unwrap();
+    producer.abort().await.unwrap();
+    web.call("POST /topics/t/records?partition=0", &[], "one").await;
+    assert_eq!(serde_json::from_str::<Value>(&next().await).unwrap()["value"], "one");
+    assert_eq!(web.values("").await, ["aborted", "one"]);
+    dev.stop();
+    assert_eq!(serde_json::from_str::<Value>(&next().await).unwrap()["error"]["code"], "SHUTTING_DOWN");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_have_a_status_a_code_and_a_remedy() {
+    let (_dev, web) = start().await;
+    let large = "x".repeat(3_000);
+    for (line, header, body, status, code) in [
+        ("GET /topics/missing/records", "a: b", "", 404, "UNKNOWN_TOPIC"),
+        ("GET /topics/missing/records?follow", "a: b", "", 404, "UNKNOWN_TOPIC"),
+        ("GET /topics/t/records?from=9&partition=0", "a: b", "", 400, "OFFSET_OUT_OF_RANGE"),
+        ("GET /topics/t/records?form=1", "a: b", "", 400, "INVALID_REQUEST"),
+        ("POST /topics/missing/records", "a: b", "v", 404, "UNKNOWN_TOPIC"),
+        ("POST /topics/t/records?partition=2", "a: b", "v", 404, "UNKNOWN_PARTITION"),
+        ("POST /topics/t/records", "a: b", large.as_str(), 413, "MESSAGE_TOO_LARGE"),
+        ("POST /topics/t/records", "content-length: 99999999999", "", 413, "MESSAGE_TOO_LARGE"),
+        ("POST /topics/t/records", "content-encoding: gzip", "v", 415, "INVALID_REQUEST"),
+        ("POST /topics/t/records", JSON_LINES, "{\"value\":\"v\"}\nnot JSON", 400, "INVALID_REQUEST"),
+        ("PUT /topics/t", "a: b", "", 409, "TOPIC_ALREADY_EXISTS"),
+        ("PUT /topics/a%20b", "a: b", "", 400, "INVALID_TOPIC_NAME"),
+        ("PUT /topics/u", "a: b", r#"{"partition": 3}"#, 400, "INVALID_REQUEST"),
+        ("DELETE /topics/t", "a: b", "", 405, "INVALID_REQUEST"),
+        ("GET /other", "a: b", "", 404, "INVALID_REQUEST"),
+    ] {
+        let answer = web.call(line, &[header], body).await;
+        let error = &answer.json()["error"];
+        assert_eq!((answer.status, error["code"].as_str()), (status, Some(code)), "{line}: {error}");
+        assert!(
+            error["remedy"].as_str().is_some_and(|remedy| !remedy.is_empty()) && error["retriable"] == false
+        );
+    }
+    assert_eq!(web.values("").await, [0; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_fails_in_one_partition_is_not_answered_with_200() {
+    let (_dev, web) = start().await;
+    let large = "x".repeat(3_000);
+    // The lines name their partitions, or their keys choose them.
+    for (first, second) in
+        [(json!({"partition": 0}), json!({"partition": 1})), (json!({"key": "a"}), json!({"key": "d"}))]
+    {
+        let line = |mut line: Value, value: &str| {
+            line["value"] = json!(value);
+            format!("{line}\n")
+        };
+        let answer = web
+            .call("POST /topics/t/records", &[JSON_LINES], line(first, "fits") + &line(second, &large))
+            .await;
+        let json = answer.json();
+        assert_eq!((answer.status, &json["records"][1]), (413, &Value::Null), "{json}");
+        let stored = web.values("").await.len();
+        let offset = json["records"][0]["offset"].as_u64();
+        assert_eq!(json["written"], u64::from(offset.is_some()));
+        assert!(offset.is_none_or(|offset| offset < stored as u64));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_of_other_sites_can_neither_read_nor_write() {
+    let (_dev, web) = start().await;
+    for header in
+        ["origin: https://other.example", "origin: null", "sec-fetch-site: cross-site", "host: other.example"]
+    {
+        for line in ["POST /topics/t/records", "GET /topics/t/records", "OPTIONS /topics/t", "POST /session"]
+        {
+            let answer = web.call(line, &[header], "").await;
+            assert_eq!(
+                (answer.status, answer.header("access-control-allow-origin")),
+                (403, None),
+                "{line} {header}"
+            );
+        }
+        let listed = web.grpc::<v1::ListTopicsResponse>(
+            "AdminService/ListTopics",
+            &[header],
+            v1::ListTopicsRequest::default(),
+        );
+        assert_eq!(listed.await, Err("HTTP 403".to_owned()));
+    }
+    assert_eq!(web.values("").await, [0; 0]);
+    let page = web.call("GET /", &["host: console.example", "sec-fetch-site: cross-site"], "").await;
+    assert!(page.header("content-security-policy").unwrap().contains("frame-ancestors 'none'"));
+    let tag = format!("if-none-match: {}", page.header("etag").unwrap());
+    assert_eq!((page.status, web.call("GET /", &[&tag], "").await.status), (200, 304));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
+    let (_dev, web) = start().await;
+    let described = web.call("GET /openapi.json", &[], "").await.json();
+    let paths = described["paths"].as_object().unwrap();
+    let operations = Vec::from_iter(paths.iter().flat_map(|(path, methods)| {
+        methods
+            .as_object()
+            .unwrap()
+            .iter()
+            .filter(|(name, _)| *name != "parameters")
+            .map(move |method| (path, method))
+    }));
+    assert_eq!(operations.len(), 4);
+    for (path, (method, operation)) in operations {
+        let line = format!("{} {}?unknown", method.to_uppercase(), path.replace("{topic}", "t"));
+        let message = web.call(&line, &[], "").await.json()["error"]["message"].as_str().unwrap().to_owned();
+        let mut known = Vec::from_iter(message.split_once("known ones are ").unwrap().1.split(", "));
+        let mut named = Vec::from_iter(
+            operation["parameters"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap()),
+        );
+        known.sort_unstable();
+        named.sort_unstable();
+        assert_eq!(named, known, "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_service_answers_grpc_web() {
+    let (dev, web) = start().await;
+    web.call("POST /topics/t/records?partition=0", &[], "one").await;
+    for (group, topic) in [("Billing", "t"), ("audit", "u"), ("bills", "t")] {
+        dev.cli(&["topic", "create", topic, "--if-not-exists"]).run().ok();
+        dev.cli(&["group", "reset-offsets", group, "--topic", topic, "--to-earliest", "--execute"])
+            .run()
+            .ok();
+    }
+    let groups = async |request: v1::ListGroupsRequest| {
+        let page: v1::ListGroupsResponse = web.grpc("GroupService/ListGroups", &[], request).await.unwrap();
+        (Vec::from_iter(page.groups.into_iter().map(|group| group.group_id)).join(" "), page.next_page_token)
+    };
+    let paged = v1::ListGroupsRequest { id_contains: "BILL".into(), page_size: 1, ..Default::default() };
+    assert_eq!(groups(paged.clone()).await, ("Billing".into(), "Billing".into()));
+    assert_eq!(
+        groups(v1::ListGroupsRequest { page_token: "Billing".into(), ..paged }).await,
+        ("bills".into(), "".into())
+    );
+    let of_topic = dev.cli(&["group", "list", "--topic", "u"]).run().ok().text();
+    assert!(of_topic.contains("audit") && !of_topic.contains("ill"), "{of_topic}");
+
+    let tail = v1::TailRequest {
+        topic: "t".into(),
+        start: v1::TailStart::Earliest.into(),
+        until_end: true,
+        ..Default::default()
+    };
+    assert_eq!(
+        web.grpc::<v1::TailResponse>("ConsumerService/Tail", &[], tail).await.unwrap().records.len(),
+        1
+    );
+    for method in [
+        "ClusterService/DescribeCluster",
+        "TransactionService/ListTransactions",
+        "AccessService/DescribeCaller",
+        "ProducerService/InitProducer",
+    ] {
+        assert_eq!(web.grpc(method, &[], ()).await, Ok(()), "{method}");
+    }
+    assert_eq!(web.grpc::<()>("LoginService/Login", &[], ()).await, Err("3".to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn one_broker_answers_for_all_also_while_another_is_down() {
+    let (mut cluster, web) =
+        (Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() }), Web::free());
+    cluster.join_broker(3, &["--http-listen", &web.0]);
+    assert_eq!(web.call("PUT /topics/t?partitions=3&replication_factor=1", &[], "").await.status, 201);
+    let lines = (0..3)
+        .map(|partition| format!("{}\n", json!({"partition": partition, "value": "v"})))
+        .collect::<String>();
+    assert_eq!(web.call("POST /topics/t/records", &[JSON_LINES], &lines).await.json()["written"], 3);
+    let usage: Value =
+        serde_json::from_str(&cluster.cli(&["topic", "usage", "-o", "json"]).run().ok().text()).unwrap();
+    assert_eq!((&usage[0]["offsets"], &usage[0]["records_in_per_second"]), (&json!(3), &json!(0)));
+    assert_eq!(cluster.cli(&["topic", "list", "--unhealthy"]).run().ok().text(), "");
+
+    cluster.broker(1).kill();
+    cluster
+        .await_topic("t", "a partition is offline", |partitions| partitions.iter().any(|one| one.leader < 0));
+    assert_eq!(cluster.cli_at(3, &["topic", "list", "--unhealthy"]).run().ok().text(), "t\n");
+    let answer = web.call("POST /topics/t/records", &[JSON_LINES], &lines).await;
+    let json = answer.json();
+    assert_eq!(
+        (answer.status, &json["written"], &json["error"]["retriable"]),
+        (503, &json!(2), &json!(true)),
+        "{json}"
+    );
+}
