@@ -229,6 +229,14 @@ broker:
     externalPort: 9094
     # -- With broker.external and NodePort: port of broker 1. Each further broker uses the next port.
     firstNodePort: 31092
+  # -- The web console and the HTTP API. They use the same TLS and access control as the client port.
+  http:
+    # -- Whether to serve them.
+    enabled: false
+    # -- Their port, in the pods and in the Service for bootstrap.
+    port: 9790
+    # -- Without required access control: further host names of requests, such as that of an Ingress.
+    hosts: []
   # -- The Service for bootstrap: any broker can answer every call.
   service:
     # -- Type: ClusterIP, NodePort or LoadBalancer.

@@ -102,6 +102,11 @@
 {{- if and $kafka.enabled (or (has (int $kafka.port) $ports) (and $kafka.external (has (int $kafka.externalPort) (append $ports (int $kafka.port))))) -}}
 {{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
 {{- end -}}
+{{- $http := include "thalweg.http" . | fromJson -}}
+{{- $taken := concat $ports (ternary (list (int $kafka.port)) list $kafka.enabled) (ternary (list (int $kafka.externalPort)) list $kafka.external) -}}
+{{- if and $http.enabled (has (int $http.port) $taken) -}}
+{{- $wrong = append $wrong "broker.http.port is also another port of the broker: choose a different one" -}}
+{{- end -}}
 {{- if and $kafka.external (eq $external.type "NodePort") -}}
 {{- $count := include "thalweg.brokersEver" . | int -}}
 {{- $distance := sub $kafka.firstNodePort $external.firstNodePort -}}

@@ -189,6 +189,11 @@ true
 {{- set $kafka "external" (and $kafka.enabled .Values.broker.external.enabled) | toJson -}}
 {{- end -}}
 
+{{/* broker.http as JSON. --reuse-values leaves out the defaults. */}}
+{{- define "thalweg.http" -}}
+{{- mergeOverwrite (dict "enabled" false "port" 9790 "hosts" list) (.Values.broker.http | default dict) | toJson -}}
+{{- end -}}
+
 {{/* The host:port at which Kafka's clients reach broker `pod` from outside. */}}
 {{- define "thalweg.kafkaOutside" -}}
 {{- $kafka := include "thalweg.kafka" .root | fromJson -}}

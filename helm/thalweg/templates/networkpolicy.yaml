@@ -30,6 +30,7 @@ egress:
 {{- $inside := dict "controller" (list "controller" "broker" "coordinator") "broker" (list "broker" "coordinator") "coordinator" (list "broker") }}
 {{- $egress := $policy.egress }}
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
+{{- $http := include "thalweg.http" . | fromJson }}
 {{- $port := dict "controller" .Values.controller.port "broker" .Values.broker.ports.internal "coordinator" .Values.coordinator.port }}
 {{- range $kind := list "controller" "broker" "coordinator" }}
 ---
@@ -70,6 +71,10 @@ spec:
         {{- if $kafka.external }}
         - protocol: TCP
           port: {{ $kafka.externalPort }}
+        {{- end }}
+        {{- if $http.enabled }}
+        - protocol: TCP
+          port: {{ $http.port }}
         {{- end }}
       {{- with $policy.clients }}
       from:

@@ -1,4 +1,5 @@
 {{- $kafka := include "thalweg.kafka" . | fromJson -}}
+{{- $http := include "thalweg.http" . | fromJson -}}
 # The Service for bootstrap: it selects any broker that is ready.
 apiVersion: v1
 kind: Service
@@ -27,6 +28,11 @@ spec:
     - name: kafka-external
       port: {{ $kafka.externalPort }}
       targetPort: kafka-external
+    {{- end }}
+    {{- if $http.enabled }}
+    - name: web
+      port: {{ $http.port }}
+      targetPort: web
     {{- end }}
   selector:
     {{- include "thalweg.selector" . | nindent 4 }}

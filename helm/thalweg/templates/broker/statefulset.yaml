@@ -1,6 +1,7 @@
 {{- $spec := .Values.broker }}
 {{- $kind := dict "root" . "kind" "broker" "spec" $spec "port" $spec.ports.client "settings" (list $spec.settings $spec.external.enabled $spec.external.type $spec.external.host $spec.external.firstNodePort) }}
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
+{{- $http := include "thalweg.http" . | fromJson }}
 {{- if $kafka.external }}{{ $_ := set $kind "settings" (append $kind.settings $kafka) }}{{ end }}
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}
@@ -124,6 +125,14 @@ spec:
             - name: THALWEG_KAFKA_ADVERTISE
               value: $(POD_NAME).{{ $domain }}:{{ $kafka.port }}
             {{- end }}
+            {{- if $http.enabled }}
+            {{- $service := include "thalweg.fullname" . }}
+            {{- $qualified := printf "%s.%s" $service .Release.Namespace }}
+            - name: THALWEG_HTTP_LISTEN
+              value: "{{ include "thalweg.any" . }}:{{ $http.port }}"
+            - name: THALWEG_HTTP_HOST
+              value: {{ concat (list $service $qualified (print $qualified ".svc") (print $qualified ".svc." .Values.clusterDomain)) $http.hosts | join "," | quote }}
+            {{- end }}
             - name: THALWEG_CONTROLLERS
               value: {{ include "thalweg.controllers" . }}
             {{- $dirs := list }}
@@ -156,6 +165,10 @@ spec:
             {{- if $kafka.external }}
             - name: kafka-external
               containerPort: {{ $kafka.externalPort }}
+            {{- end }}
+            {{- if $http.enabled }}
+            - name: web
+              containerPort: {{ $http.port }}
             {{- end }}
             {{- include "thalweg.metricsPort" . | nindent 12 }}
           volumeMounts:
