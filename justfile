@@ -26,6 +26,16 @@ fix:
 protos:
     cargo run -p thalweg-proto-generator
     scripts/client-stubs
+    console/build.sh
+
+# Build the web console into src/http/assets (needs Node.js)
+console:
+    console/build.sh
+
+# Run a cluster with traffic, a lagging group and a stopped broker, and print the link to its console
+console-demo *ARGS:
+    cargo build
+    scripts/console-demo {{ARGS}}
 
 # Run the quick tests
 test:

@@ -146,6 +146,16 @@ class Cluster:
         wait_until("a broker serves Kafka's protocol", addresses)
         return ",".join(addresses())
 
+    def http_url(self) -> str:
+        """Returns the link to the web console of the first server that has one."""
+
+        def links() -> list[str]:
+            logs = "".join(server.log.read_text(errors="replace") for server in self.servers.values())
+            return re.findall(r"^Web console and HTTP API on (.+)\n", logs, re.MULTILINE)
+
+        wait_until("a broker serves the web console", links)
+        return links()[0]
+
     def json(self, arguments: str) -> Any:
         """Runs a command of Thalweg, and parses its output."""
         return json.loads(self.run(f"{arguments} --output json"))
@@ -163,7 +173,7 @@ def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Clu
 @contextmanager
 def separate(
     binary: Path, *, controllers: int = 1, brokers: int = 1, coordinators: int = 0, hidden: bool = False,
-    kafka: bool = False,
+    kafka: bool = False, broker_flags: Callable[[int], list[str]] = lambda _node: [],
 ) -> Iterator[Cluster]:
     """Runs each server in its own process, with temporary data. The servers have names such as broker-1.
 
@@ -199,7 +209,7 @@ def separate(
                 flags += ["--advertise", stack.enter_context(closed_address())]
             if kafka:
                 flags += ["--kafka-listen", kafka_addresses[node - 1]]
-            start("broker", node, *flags).wait_ready()
+            start("broker", node, *flags, *broker_flags(node)).wait_ready()
         for node in range(1, coordinators + 1):
             start("coordinator", node, "--listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
         yield Cluster(binary, ",".join(bootstrap), servers)
