@@ -104,9 +104,15 @@ impl fmt::Debug for Incoming {
     }
 }
 
+/// After this idle time, the kernel checks whether the peer still exists.
+const KEEPALIVE_AFTER: std::time::Duration = std::time::Duration::from_secs(60);
+
 async fn accept(listener: &TcpListener, nodelay: bool) -> io::Result<Connection> {
     let (socket, remote) = listener.accept().await?;
     socket.set_nodelay(nodelay)?;
+    // Only HTTP/2 has pings. Without them, an idle connection would outlive a peer that has vanished.
+    socket2::SockRef::from(&socket)
+        .set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
     let local = socket.local_addr().ok();
     Ok(Connection { io: Box::new(socket), local, remote: Some(remote) })
 }

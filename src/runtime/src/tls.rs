@@ -174,7 +174,8 @@ impl PortTls {
         }
         let only_servers = self.kind == PortKind::Internal && self.server.is_required;
         let accepted = match self.kind {
-            PortKind::Metrics | PortKind::Web => self.server.tls.accept_http(io).await,
+            PortKind::Metrics => self.server.tls.accept_http(io).await,
+            PortKind::Web => self.server.tls.accept_browser(io).await,
             PortKind::Public => self.server.tls.accept_client(io, self.asks_clients).await,
             PortKind::Internal => self.server.tls.accept(io, only_servers).await,
         };

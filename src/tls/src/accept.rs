@@ -35,6 +35,7 @@ enum Port {
     Internal(bool),
     Public(bool),
     Http,
+    Web,
 }
 
 impl Tls {
@@ -63,6 +64,14 @@ impl Tls {
         T: AsyncRead + AsyncWrite + Unpin,
     {
         self.handshake(io, Port::Http).await
+    }
+
+    /// Like [`accept_http`](Self::accept_http), with the certificates of the port for clients.
+    pub async fn accept_browser<T>(&self, io: T) -> Result<Accepted<T>, (io::Error, T)>
+    where
+        T: AsyncRead + AsyncWrite + Unpin,
+    {
+        self.handshake(io, Port::Web).await
     }
 
     /// Checks that those who connect to this host name or IP address get a certificate for it.
@@ -100,6 +109,7 @@ impl Tls {
             Port::Internal(ask) => choose(&server.internal, ask),
             Port::Public(ask) => choose(&server.public, ask),
             Port::Http => Arc::clone(&server.http),
+            Port::Web => Arc::clone(&server.web),
         };
         let accepting = TlsAcceptor::from(config).accept(ReadAhead::new(io)).into_fallible();
         let mut stream = accepting.await.map_err(|(error, io)| (error, io.into_inner()))?;

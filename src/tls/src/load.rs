@@ -62,6 +62,8 @@ pub(crate) struct Server {
     pub(crate) public: PortConfigs,
     /// Asks for no certificate, and the peer may also choose HTTP/1.1.
     pub(crate) http: Arc<ServerConfig>,
+    /// Like `http`, with the certificates for clients.
+    pub(crate) web: Arc<ServerConfig>,
     pub(crate) own: Arc<CertifiedKey>,
     pub(crate) for_clients: Arc<ForClients>,
     /// The CAs of servers.
@@ -237,6 +239,7 @@ fn server(
     };
     Ok(Server {
         http: config(&for_servers, None, &[ALPN, ALPN_HTTP1])?,
+        web: config(&(for_clients.clone() as _), None, &[ALPN, ALPN_HTTP1])?,
         internal: port(for_servers, &servers)?,
         public: port(for_clients.clone(), &clients)?,
         names: match options.server_names.is_empty() {

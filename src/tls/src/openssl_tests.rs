@@ -164,6 +164,11 @@ async fn the_clients_port_shows_the_certificate_of_a_public_ca() {
     let outside = Tls::new(pki.path("public-root.crt")).unwrap();
     assert!(connect(&outside, &server, "b.example.com", true).await.is_ok());
     assert!(connect(&outside, &server, "b.example.com", false).await.is_err());
+    let (near, far) = tokio::io::duplex(64 << 10);
+    let near = std::sync::Mutex::new(Some(near));
+    let browser =
+        outside.connect("b.example.com:1", || std::future::ready(Ok(near.lock().unwrap().take().unwrap())));
+    assert!(tokio::join!(browser, server.accept_browser(far)).0.is_ok());
     for host in ["broker", "10.0.0.1"] {
         assert!(
             connect(&Tls::new(pki.path("root.crt")).unwrap(), &server, host, true).await.is_ok(),
