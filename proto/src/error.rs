@@ -16,6 +16,9 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 use tonic_types::{BadRequest, ErrorInfo, FieldViolation, RetryInfo};
 
+/// A part of the message of an error that has interrupted a write.
+const WERE_WRITTEN: &str = " records were written; then: ";
+
 /// The domain in `google.rpc.ErrorInfo`.
 pub const ERROR_DOMAIN: &str = "thalweg";
 /// The trailer with the name of the error's code.
@@ -124,6 +127,17 @@ impl ApiError {
     /// Whether the same request may be sent again.
     pub fn retriable(&self) -> Retriable {
         self.code.retriable()
+    }
+
+    /// Says that this many records of the request were written before the error.
+    #[must_use]
+    pub fn after_written(self, records: usize) -> ApiError {
+        ApiError { message: format!("the first {records}{WERE_WRITTEN}{}", self.message), ..self }
+    }
+
+    /// Whether the error is one of [`after_written`](Self::after_written).
+    pub fn is_after_written(&self) -> bool {
+        self.message.contains(WERE_WRITTEN)
     }
 
     /// Whether a write that got this retriable error may have happened nevertheless.

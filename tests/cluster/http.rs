@@ -4,7 +4,7 @@ use crate::harness::{Api, Cluster, Dev, Setup, Transactional, free_ports, within
 use serde_json::{Value, json};
 use thalweg_proto::v1;
 use thalweg_tests::http::{self, HttpAnswer};
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tonic_prost::prost::Message;
 
@@ -297,4 +297,18 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
         (503, &json!(2), &json!(true)),
         "{json}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_small_uploads_do_not_hold_up_a_large_one() {
+    let (_dev, web) = start().await;
+    let mut slow = Vec::new();
+    while slow.len() < 20 {
+        let mut stream = TcpStream::connect(&web.0).await.unwrap();
+        let begun = "POST /topics/t/records HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n";
+        stream.write_all(begun.as_bytes()).await.unwrap();
+        slow.push(stream);
+    }
+    let answer = web.call("POST /topics/t/records?input=lines", &[], "a line\n".repeat(20_000)).await;
+    assert_eq!((answer.status, &answer.json()["written"]), (200, &json!(20_000)));
 }

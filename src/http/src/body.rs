@@ -2,21 +2,30 @@
 
 use crate::error::HttpError;
 use crate::upstream::Upstream;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http::request::Parts;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_body_util::BodyExt;
 use std::time::Duration;
+use thalweg_core::ErrorCode;
+use thalweg_proto::ApiError;
 use thalweg_proto::v1::DescribeCallerRequest;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
 
 /// A body of at most this many bytes is read before its caller is known.
-const SMALL_BYTES: usize = 64 << 10;
+pub(crate) const SMALL_BYTES: usize = 64 << 10;
+/// So are this many records.
+const FEW_RECORDS: usize = 64;
 /// How many bodies of the largest size are in memory at once. Further requests wait.
 const LARGEST_AT_ONCE: usize = 8;
+/// How many records of bodies are in memory at once. Each takes up to 1 KiB besides its contents.
+const RECORDS_AT_ONCE: usize = 200_000;
+/// The longest wait for memory.
+const WAIT_LIMIT: Duration = Duration::from_secs(10);
 /// The longest time for a whole body.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
@@ -25,40 +34,66 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Bodies {
     max_bytes: usize,
     /// One permit for each byte.
-    room: Semaphore,
+    bytes: Semaphore,
+    /// One permit for each record.
+    records: Semaphore,
 }
 
 /// A body, which counts against the memory until it is dropped.
 pub(crate) struct HeldBody<'a> {
     pub(crate) bytes: Bytes,
-    _room: Option<SemaphorePermit<'a>>,
+    _room: Vec<SemaphorePermit<'a>>,
 }
 
 impl Bodies {
     pub(crate) fn new(max_bytes: usize) -> Bodies {
         let max_bytes = max_bytes.min(u32::MAX as usize);
-        Bodies { max_bytes, room: Semaphore::new(max_bytes * LARGEST_AT_ONCE) }
+        Bodies {
+            max_bytes,
+            bytes: Semaphore::new(max_bytes * LARGEST_AT_ONCE),
+            records: Semaphore::new(RECORDS_AT_ONCE),
+        }
     }
 
-    /// Reads a body. A large one is read only if the caller has a valid credential.
+    /// Reads a body. One with many bytes or, if it `has_lines`, many records needs a valid credential.
     pub(crate) async fn read(
         &self,
-        upstream: Upstream,
+        upstream: &Upstream,
         head: &Parts,
         body: Body,
+        has_lines: bool,
     ) -> Result<HeldBody<'_>, HttpError> {
-        let (len, mut room) = (announced(head).unwrap_or(self.max_bytes), None);
-        if (SMALL_BYTES + 1..=self.max_bytes).contains(&len) {
-            AccessServiceClient::new(upstream).describe_caller(DescribeCallerRequest {}).await?;
-            room = self.room.acquire_many(len as u32).await.ok();
+        let (mut reader, mut room) = (Reader::new(head, body, self.max_bytes)?, Vec::new());
+        if !reader.read_up_to(SMALL_BYTES).await? {
+            room.push(reserve(upstream, &self.bytes, announced(head).unwrap_or(self.max_bytes)).await?);
+            reader.read_up_to(self.max_bytes).await?;
         }
-        Ok(HeldBody { bytes: read(head, body, self.max_bytes).await?, _room: room })
+        let bytes = reader.bytes.freeze();
+        let records = if has_lines { bytes.iter().filter(|byte| **byte == b'\n').count() } else { 1 };
+        if records > FEW_RECORDS {
+            room.push(reserve(upstream, &self.records, records.min(RECORDS_AT_ONCE)).await?);
+        }
+        Ok(HeldBody { bytes, _room: room })
     }
+}
+
+/// Takes permits for a caller with a valid credential.
+async fn reserve<'a>(
+    upstream: &Upstream,
+    room: &'a Semaphore,
+    count: usize,
+) -> Result<SemaphorePermit<'a>, HttpError> {
+    AccessServiceClient::new(upstream.clone()).describe_caller(DescribeCallerRequest {}).await?;
+    let permit = timeout(WAIT_LIMIT, room.acquire_many(count as u32)).await.ok().and_then(Result::ok);
+    permit
+        .ok_or_else(|| ApiError::new(ErrorCode::Throttled, "too many large requests are in progress").into())
 }
 
 /// Reads a body that has no records.
 pub(crate) async fn read_small(head: &Parts, body: Body) -> Result<Bytes, HttpError> {
-    read(head, body, SMALL_BYTES).await
+    let mut reader = Reader::new(head, body, SMALL_BYTES)?;
+    reader.read_up_to(SMALL_BYTES).await?;
+    Ok(reader.bytes.freeze())
 }
 
 /// The length of the body, if the request tells it.
@@ -66,30 +101,55 @@ fn announced(head: &Parts) -> Option<usize> {
     head.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-async fn read(head: &Parts, body: Body, max_bytes: usize) -> Result<Bytes, HttpError> {
-    if head.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
-        let remedy = "send it without Content-Encoding";
-        return Err(HttpError::refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body is compressed", remedy));
+fn too_large(max_bytes: usize) -> HttpError {
+    let message = format!("a body has at most {max_bytes} bytes");
+    HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send less at once, or use `thalweg produce`")
+}
+
+/// A body, and what has arrived of it.
+struct Reader {
+    body: Body,
+    bytes: BytesMut,
+    max_bytes: usize,
+    deadline: Instant,
+}
+
+impl Reader {
+    fn new(head: &Parts, body: Body, max_bytes: usize) -> Result<Reader, HttpError> {
+        if head.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
+            let remedy = "send it without Content-Encoding";
+            return Err(HttpError::refused(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "the body is compressed",
+                remedy,
+            ));
+        }
+        match announced(head) {
+            Some(len) if len > max_bytes => Err(too_large(max_bytes)),
+            _ => {
+                Ok(Reader { body, bytes: BytesMut::new(), max_bytes, deadline: Instant::now() + TIME_LIMIT })
+            }
+        }
     }
-    let too_large = || {
-        let message = format!("a body has at most {max_bytes} bytes");
-        HttpError::refused(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            message,
-            "send less at once, or use `thalweg produce`",
-        )
-    };
-    if announced(head).is_some_and(|len| len > max_bytes) {
-        return Err(too_large());
-    }
-    match tokio::time::timeout(TIME_LIMIT, Limited::new(body, max_bytes).collect()).await {
-        Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        _ => Err(HttpError::refused(
-            StatusCode::REQUEST_TIMEOUT,
-            "the body has not arrived completely",
-            "send it again, within a minute",
-        )),
+
+    /// Reads until the body ends, or until more than `len` bytes have arrived. Returns whether it has ended.
+    async fn read_up_to(&mut self, len: usize) -> Result<bool, HttpError> {
+        while self.bytes.len() <= len {
+            let frame = match timeout_at(self.deadline, self.body.frame()).await {
+                Ok(None) => return Ok(true),
+                Ok(Some(Ok(frame))) => frame,
+                _ => {
+                    let (message, remedy) =
+                        ("the body has not arrived completely", "send it again, within a minute");
+                    return Err(HttpError::refused(StatusCode::REQUEST_TIMEOUT, message, remedy));
+                }
+            };
+            self.bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+            if self.bytes.len() > self.max_bytes {
+                return Err(too_large(self.max_bytes));
+            }
+        }
+        Ok(false)
     }
 }
 

@@ -41,7 +41,7 @@ impl HttpError {
     /// A request with another method than these.
     pub(crate) fn wrong_method(allowed: &'static str) -> HttpError {
         let message = format!("this path has only the methods {allowed}");
-        let remedy = "records are at /topics/NAME/records; /openapi.json describes all paths";
+        let remedy = "PUT /topics/NAME creates a topic, its records are at /topics/NAME/records, and `thalweg topic delete` deletes it";
         HttpError {
             allowed: Some(allowed),
             ..HttpError::refused(StatusCode::METHOD_NOT_ALLOWED, message, remedy)
@@ -50,7 +50,7 @@ impl HttpError {
 
     /// Whether a write with this error may have happened.
     pub(crate) fn maybe_written(&self) -> bool {
-        self.status.is_server_error() && self.error.maybe_written()
+        self.error.is_after_written() || (self.status.is_server_error() && self.error.maybe_written())
     }
 
     /// The value of the field `error`.

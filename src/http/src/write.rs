@@ -1,6 +1,6 @@
 //! Writes a body as one record, or its lines as many.
 
-use crate::body::as_utf8;
+use crate::body::{SMALL_BYTES, as_utf8};
 use crate::error::HttpError;
 use crate::json_response;
 use crate::query::Query;
@@ -11,15 +11,20 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_core::Timestamp;
+use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::blocking;
 use tonic::body::Body;
 
 /// The most records of one request.
 const MAX_RECORDS: usize = 100_000;
+/// The most headers in the lines of one request.
+const MAX_HEADERS: usize = 500_000;
+/// The most values in the JSON of one line. Each takes much more memory than its text.
+const MAX_VALUES: usize = 10_000;
 /// The most bytes that the key and the headers in the URL add to all records together.
 const MAX_ADDED_BYTES: usize = 16 << 20;
 /// How many partitions that the lines name are written at the same time.
@@ -45,7 +50,7 @@ enum Input {
 }
 
 /// The parameters of a write.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Options {
     input: Input,
     /// For the records without a key of their own.
@@ -89,26 +94,33 @@ impl Options {
         query.finish().map(|()| options)
     }
 
+    /// Whether each line of the body is a record.
+    pub(crate) fn has_lines(&self) -> bool {
+        self.input != Input::Body
+    }
+
     /// The records of a body. An error in any line refuses all.
     pub(crate) fn records(&self, body: &Bytes) -> Result<Vec<Line>, HttpError> {
         let text = if self.input == Input::Json { as_utf8(body)? } else { body };
         let added =
             self.headers.iter().map(|header| size_of::<v1::Header>() + header.key.len()).sum::<usize>();
         let most = MAX_RECORDS.min(MAX_ADDED_BYTES / (added + self.copied_bytes() + 1));
-        let lines = text.split_inclusive(|byte| *byte == b'\n' && self.input != Input::Body);
-        let mut records = Vec::new();
+        let lines = text.split_inclusive(|byte| *byte == b'\n' && self.has_lines());
+        let (mut records, mut headers) = (Vec::new(), 0);
         for (line, number) in lines.zip(1..) {
             let record = match self.input {
                 Input::Json if line.trim_ascii().is_empty() => continue,
                 Input::Json => exported(line).map_err(|why| {
-                    let remedy = r#"write each line like {"key": "k", "value": "text"}, or add input=lines to write each line as it is"#;
+                    let remedy = r#"write each record in one line, like {"key": "k", "value": "text"}. To store JSON as it is, use input=body, or input=lines for one value in each line"#;
                     HttpError::invalid(format!("line {number} is not a record: {why}"), remedy)
                 })?,
                 Input::Lines => with_value(body.slice_ref(line.strip_suffix(b"\n").unwrap_or(line))),
                 Input::Body => with_value(body.clone()),
             };
-            if records.len() == most {
-                let message = format!("this request may have at most {most} records");
+            headers += record.0.headers.len();
+            if records.len() == most || headers > MAX_HEADERS {
+                let message =
+                    format!("this request may have at most {most} records and {MAX_HEADERS} headers");
                 return Err(HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once"));
             }
             records.push(record);
@@ -139,7 +151,21 @@ fn with_value(value: Bytes) -> Line {
     (v1::Record { value: Some(value), ..Default::default() }, None)
 }
 
+/// About how many values some JSON has: its commas and opening brackets outside of strings.
+fn count_values(json: &[u8]) -> usize {
+    let (mut count, mut in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        count += usize::from(!in_string && b",[{".contains(byte));
+        in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+    }
+    count
+}
+
 fn exported(line: &[u8]) -> Result<Line, String> {
+    if line.len() > MAX_VALUES && count_values(line) > MAX_VALUES {
+        return Err(format!("it has more than {MAX_VALUES} JSON values"));
+    }
     let exported = thalweg_json::parse(line)?;
     let header = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
         let key = String::from_utf8(key).map_err(|_| "the name of a header is not UTF-8".to_owned())?;
@@ -162,7 +188,13 @@ pub(crate) async fn write(
     options: &Options,
     body: &Bytes,
 ) -> Result<Response<Body>, HttpError> {
-    let records = options.records(body)?;
+    let records = if body.len() <= SMALL_BYTES {
+        options.records(body)?
+    } else {
+        let (options, body) = (options.clone(), body.clone());
+        let parsed = blocking::run(move || options.records(&body)).await;
+        parsed.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
+    };
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
@@ -249,6 +281,14 @@ mod tests {
             values("input=json", b"\xef\xbb\xbf{\"value\":\"a\"}\r\n\r\n{\"value\":\"b\"}").unwrap(),
             ["a", "b"]
         );
+    }
+
+    #[test]
+    fn only_the_values_outside_of_strings_are_limited() {
+        let numbers = "0,".repeat(MAX_VALUES);
+        assert!(exported(format!(r#"{{"value": "\\\"{numbers}"}}"#).as_bytes()).is_ok());
+        let error = exported(format!(r#"{{"key": "\\", "value": [{numbers}0]}}"#).as_bytes()).unwrap_err();
+        assert!(error.contains("JSON values"), "{error}");
     }
 
     #[test]

@@ -90,9 +90,7 @@ async fn send_pieces(
             Err(error) => {
                 let is_final = error.retriable() == Retriable::No;
                 let code = if is_final { error.code } else { ErrorCode::WriteInterrupted };
-                let message =
-                    format!("the first {} records were written; then: {}", piece.start, error.message);
-                return Err(ApiError { code, message, ..error });
+                return Err(ApiError { code, ..error }.after_written(piece.start));
             }
         }
     }
