@@ -42,7 +42,7 @@ export function toFailure(thrown: unknown): Failure {
   if (error.cause instanceof TypeError) {
     return { kind: "unreachable", message: "The broker that serves this page does not answer." };
   }
-  const message = error.rawMessage.charAt(0).toUpperCase() + error.rawMessage.slice(1);
+  const message = error.rawMessage.replace(/^[a-z](?=[a-z]*[ :,])/, (letter) => letter.toUpperCase());
   if (error.code === Code.PermissionDenied) return { kind: "refused", message };
   return { kind: error.code === Code.NotFound ? "missing" : "other", message };
 }

@@ -7,7 +7,7 @@ import { Reader, type Row, type Source, type Start } from "./reader.js";
 
 /** The number of records that each step adds. */
 const PAGE = 50;
-/** A search stops after this many offsets, and asks whether to go on. */
+/** A search stops after this many records, and asks whether to go on. */
 const SEARCH_STEP = 200_000;
 /** The list keeps at most this many records and bytes. */
 const MAX_ROWS = 500;
@@ -28,6 +28,8 @@ export interface Listing {
   isBusy: boolean;
   /** Whether the live tail has pushed older records out, so that the next page would leave a gap. */
   isCut: boolean;
+  /** Whether further pages have pushed the first records out, so that new ones would leave a gap. */
+  lacksFirst: boolean;
   notes: string[];
   failure?: Failure;
 }
@@ -47,6 +49,7 @@ const OPENING: Listing = {
   skipped: 0,
   isBusy: true,
   isCut: false,
+  lacksFirst: false,
   notes: [],
 };
 
@@ -80,7 +83,7 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
     change(() => ({ isBusy: true, failure: undefined }));
     try {
       const from = await open(signal);
-      const until = Math.max(0, from.unread - SEARCH_STEP);
+      const until = from.examined + SEARCH_STEP;
       let [wanted, bytes] = [PAGE, 0];
       do {
         const rows = await from.next(wanted, signal, accepts);
@@ -88,12 +91,12 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
         wanted -= rows.length;
         bytes += rows.reduce((total, row) => total + sizeOf(row), 0);
         const progress = { looked: from.total - from.unread, total: from.total, notes: [...from.notes] };
-        change((before) => ({
-          ...progress,
-          found: before.found + rows.length,
-          rows: fitting([...before.rows, ...rows].reverse()).reverse(),
-        }));
-      } while (wanted > 0 && bytes < MAX_BYTES / 4 && from.unread > until && !signal.aborted);
+        change((before) => {
+          const kept = fitting([...before.rows, ...rows].reverse()).reverse();
+          const lacksFirst = before.lacksFirst || kept.length < before.rows.length + rows.length;
+          return { ...progress, lacksFirst, found: before.found + rows.length, rows: kept };
+        });
+      } while (wanted > 0 && bytes < MAX_BYTES / 4 && from.unread > 0 && from.examined < until && !signal.aborted);
     } catch (error) {
       if (!signal.aborted) change(() => ({ failure: toFailure(error) }));
     }
@@ -114,7 +117,7 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
 
   // Another filter has another reader.
   useEffect(() => {
-    if (!reader || !isLive) return;
+    if (!reader || !isLive || listing.lacksFirst) return;
     const stop = new AbortController();
     const [{ signal }, accepts] = [stop, parseFilter(filter)];
     const follow = async (): Promise<void> => {
@@ -145,7 +148,7 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
     };
     void follow();
     return () => stop.abort();
-  }, [reader, isLive]);
+  }, [reader, isLive, listing.lacksFirst]);
 
   const more = (): void => {
     if (reader && !listing.isBusy) void readPage(async () => reader);

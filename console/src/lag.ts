@@ -1,5 +1,8 @@
 /** How far a group is behind, and why. */
-import { type GroupDescription, GroupState } from "../gen/group_pb.js";
+import { IsolationLevel } from "../gen/common_pb.js";
+import { OffsetSpec } from "../gen/consumer_pb.js";
+import { type GroupDescription, type GroupPartition, GroupState } from "../gen/group_pb.js";
+import { consumer } from "./api.js";
 import { ago, count, plural, sum } from "./format.js";
 import type { Finding } from "./health.js";
 
@@ -7,6 +10,11 @@ import type { Finding } from "./health.js";
 const STUCK_MS = 30_000;
 /** The time over which the lag is compared. Members commit only every few seconds. */
 const TREND_MS = 15_000;
+
+/** After this time without a commit, a partition is checked for an open transaction. */
+const IDLE_MS = 6000;
+/** The most partitions that are checked for open transactions. */
+const MAX_ASKED = 100;
 
 /** The lag at one time. */
 export interface LagSample {
@@ -24,8 +32,27 @@ export function lastCommit(group: GroupDescription): number | undefined {
   return group.partitions.reduce((newest, one) => Math.max(newest, Number(one.committedAtMs ?? 0)), 0) || undefined;
 }
 
-/** Says why the group lags, if it does. `samples` has the oldest first. */
-export function explainLag(group: GroupDescription, samples: LagSample[]): Finding {
+/** The partitions that have records to read, and no recent commit. */
+function idlePartitions(group: GroupDescription): GroupPartition[] {
+  return group.partitions.filter((one) => one.lag && one.memberId && Number(one.committedAtMs) < Date.now() - IDLE_MS);
+}
+
+/** A partition in which the group has read up to an open transaction. `undefined` also if the brokers do not tell. */
+export async function findHeld(group: GroupDescription, signal: AbortSignal): Promise<GroupPartition | undefined> {
+  const idle = idlePartitions(group).slice(0, MAX_ASKED);
+  if (idle.length === 0) return undefined;
+  const partitions = idle.map(({ topic, partition }) => ({ topic, partition, spec: OffsetSpec.LATEST }));
+  const request = { partitions, isolationLevel: IsolationLevel.READ_COMMITTED };
+  const stable = (await consumer.listOffsets(request, { signal }).catch(() => undefined))?.results ?? [];
+  // A reader may not have committed the position behind the last marker.
+  return idle.find(({ committedOffset = 0n, logEndOffset = 0n }, index) => {
+    const { offset = -1n, error } = stable[index] ?? {};
+    return !error && offset < logEndOffset && offset >= committedOffset && offset <= committedOffset + 1n;
+  });
+}
+
+/** Says why the group lags, if it does. `samples` has the oldest first. `held` is the result of `findHeld`. */
+export function explainLag(group: GroupDescription, samples: LagSample[], held?: GroupPartition): Finding {
   const lag = totalLag(group);
   if (lag === undefined) {
     const next =
@@ -54,6 +81,14 @@ export function explainLag(group: GroupDescription, samples: LagSample[]): Findi
   if (unowned) {
     const next = "Subscribe a member to that topic, or delete the group's offsets of it.";
     return { tone: "warning", state: `${behind}, and no member reads ${unowned.topic}.`, next };
+  }
+  if (held) {
+    const state = `${behind}, and has read up to an open transaction in partition ${held.partition} of ${held.topic}.`;
+    return {
+      tone: "warning",
+      state,
+      next: "Readers of committed records wait for its end. The view Transactions lists it.",
+    };
   }
   const earlier = samples.findLast((sample) => sample.at <= Date.now() - TREND_MS);
   const stuck = lagging.find((one) => Number(one.committedAtMs) < Date.now() - STUCK_MS);

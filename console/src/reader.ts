@@ -36,6 +36,10 @@ interface Part {
   /** Where new records begin. */
   end: bigint;
   recordBytes: number;
+  /** The number of records that the last fetch aimed at. */
+  share: number;
+  /** Backwards: a fetch covers this many offsets for each record. It grows in the gaps of a compacted log. */
+  stride: bigint;
   /** The fetched records. The next one is the last. */
   fetched: StoredRecord[];
 }
@@ -72,6 +76,8 @@ export class Reader {
   readonly total: number;
   /** What could not be read, for the user. */
   readonly notes = new Set<string>();
+  /** The number of records that `next` has looked at. */
+  examined = 0;
   private recordsAtOnce = FIRST_RECORDS;
   private skippedLive = 0n;
 
@@ -99,7 +105,7 @@ export class Reader {
       const low = wanted < 0n ? end : least(most(logStartOffset, wanted), end);
       const recordBytes = Number(logBytes) / Number(most(1n, end - logStartOffset)) + 50;
       if (failure) failed.push(failure.message);
-      else parts.push({ partition, low, high: end, end, recordBytes, fetched: [] });
+      else parts.push({ partition, low, high: end, end, recordBytes, share: 0, stride: 1n, fetched: [] });
     }
     const reader = new Reader(source, parts, start.from === "newest");
     if (failed[0]) reader.notes.add(`${plural(failed.length, "partition")} cannot be read: ${failed[0]}`);
@@ -114,8 +120,9 @@ export class Reader {
   /** Fetches at most once, and returns up to `count` of the next records that `accepts` takes. */
   async next(count: number, signal: AbortSignal, accepts: (record: StoredRecord) => boolean): Promise<Row[]> {
     const isDry = (part: Part): boolean => part.fetched.length === 0 && part.low < part.high;
-    const dry = this.parts.filter(isDry);
-    if (dry.length > 0) await this.fetch(dry, signal);
+    // Those that will soon be dry use the same call.
+    const isLow = (part: Part): boolean => part.fetched.length <= part.share / 2 && part.low < part.high;
+    if (this.parts.some(isDry)) await this.fetch(this.parts.filter(isLow), signal);
     const rows: Row[] = [];
     // A partition without a fetched record may have the next one.
     if (this.parts.some(isDry)) return rows;
@@ -125,6 +132,7 @@ export class Reader {
       for (const part of this.parts) if (part.fetched.length > 0 && (!first || time(part) < time(first))) first = part;
       const record = first?.fetched.pop();
       if (!first || !record) break;
+      this.examined++;
       if (accepts(record)) rows.push({ partition: first.partition, record });
       if (isDry(first)) break;
     }
@@ -135,14 +143,18 @@ export class Reader {
   private async fetch(parts: Part[], signal: AbortSignal): Promise<void> {
     const shares = this.parts.filter((part) => part.low < part.high).length;
     const pieces = parts.map((part) => {
-      const wanted = Math.ceil(Math.min(this.recordsAtOnce, FETCH_BYTES / part.recordBytes) / shares);
-      const size = least(BigInt(wanted), part.high - part.low);
+      part.share = Math.ceil(Math.min(this.recordsAtOnce, FETCH_BYTES / part.recordBytes) / shares);
+      const size = least(BigInt(part.share) * part.stride, part.high - part.low);
       const from = this.isBackwards ? part.high - size : part.low;
       return { part, from, at: from, to: from + size, records: [] as StoredRecord[] };
     });
-    for (let open = pieces; open.length > 0; open = open.filter((piece) => piece.at < piece.to)) {
+    const isTooFull = ({ part, records }: (typeof pieces)[0]): boolean => records.length > part.share;
+    for (let open = pieces; open.length > 0; open = open.filter((piece) => piece.at < piece.to && !isTooFull(piece))) {
       const partitions = open.map(({ part, at, to }) => {
-        const maxBytes = Math.min(Math.ceil(Number(to - at) * part.recordBytes * 2) + 16_384, FETCH_BYTES);
+        const maxBytes = Math.min(
+          Math.ceil(Math.min(Number(to - at), part.share) * part.recordBytes * 2) + 16_384,
+          FETCH_BYTES,
+        );
         return { topic: this.source.topic, partition: part.partition, offset: at, maxBytes };
       });
       const request = { partitions, minBytes: 0, maxBytes: FETCH_BYTES, isolationLevel: isolation(this.source) };
@@ -158,15 +170,21 @@ export class Reader {
           recordsOf(data).filter(({ offset }) => offset >= piece.at && offset < piece.to),
         );
         hasMoved ||= data.nextOffset > piece.at;
-        piece.at = most(piece.at, data.nextOffset);
+        piece.at = recordsOf(data).find(({ offset }) => offset >= piece.to)?.offset ?? most(piece.at, data.nextOffset);
       }
       if (!hasMoved) throw new Error("The topic has changed since this view was opened. Press Refresh.");
     }
     // Only now, so that a fetch that was stopped can be repeated.
-    for (const { part, from, to, records } of pieces) {
-      part.fetched = this.isBackwards ? records : records.reverse();
-      if (this.isBackwards) part.high = from;
-      else part.low = to;
+    for (const piece of pieces) {
+      const { part, from, at, records } = piece;
+      if (isTooFull(piece)) {
+        part.stride = most(1n, part.stride / 8n);
+      } else if (this.isBackwards) {
+        [part.fetched, part.high] = [records.concat(part.fetched), from];
+        if (records.length < part.share / 4) part.stride *= 2n;
+      } else {
+        [part.fetched, part.low] = [records.reverse().concat(part.fetched), least(at, part.high)];
+      }
     }
     this.recordsAtOnce = Math.min(this.recordsAtOnce * 2, 20_000);
   }

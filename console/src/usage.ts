@@ -32,6 +32,8 @@ export interface Report {
   brokers: BrokerUsage[];
   /** By the topic's name. The sum of all topics has the empty name. */
   figures: Map<string, Figures>;
+  /** The brokers that have not answered. Their partitions are missing in the figures. */
+  silent: BrokerUsage[];
 }
 
 function find(broker: BrokerUsage | undefined, topic: string): Usage | undefined {
@@ -63,7 +65,8 @@ async function measure(names: string[], last: Report | undefined, signal: AbortS
   const request = { topics: names.filter(Boolean), includeBrokers: names.includes("") };
   const { brokers } = await cluster.describeUsage(request, { signal });
   const at = Date.now();
-  return { at, brokers, figures: new Map(names.map((name) => [name, figuresOf(name, at, brokers, last)])) };
+  const silent = brokers.filter((broker) => broker.error);
+  return { at, brokers, silent, figures: new Map(names.map((name) => [name, figuresOf(name, at, brokers, last)])) };
 }
 
 /** The sizes and rates of these topics. */

@@ -160,7 +160,7 @@ test("a topic is changed, extended, and deleted after its name is typed", () =>
     open.run("topic create changed --partitions 2");
     await page.goto(`${open.url}/#/topics/changed?tab=settings&q=retention.ms`);
     await button(page, "Edit retention.ms").click();
-    await dialog.getByLabel("Value").fill("12h");
+    await dialog.getByLabel("Value").fill("12 hours");
     await button(dialog, "Save").click();
     await sees(page, "43200000 ms");
     await audit(page);
@@ -181,18 +181,74 @@ test("a topic is changed, extended, and deleted after its name is typed", () =>
     assert.doesNotMatch(open.run("topic list"), /changed/);
   }));
 
-test("an open transaction is listed", () =>
+test("an open transaction is listed and aborted, and the list of committed records passes the gap", () =>
   visit(open, "transactions", async (page) => {
-    open.run("topic create pending");
-    const command = "produce pending --transactional-id copier --transaction-ms 50000 --transaction-timeout-ms 60000";
+    open.run("topic create pending --partitions 1");
+    open.run("produce pending", lines(0, 300));
+    const limits = "--transaction-ms 100000 --transaction-timeout-ms 200000 --transaction-records 100000";
+    const command = `produce pending --transactional-id copier ${limits}`;
     const producer = spawn(process.env.PROGRAM, [...open.flags, ...command.split(" ")]);
-    producer.stdin.write("open\n");
+    const read = "consume pending --group careful --isolation read_committed --auto-offset-reset earliest";
+    const reader = spawn(process.env.PROGRAM, [...open.flags, ...read.split(" ")], { stdio: "ignore" });
+    producer.stdin.write("aborted\n".repeat(20_000));
     try {
       await sees(page.getByRole("table"), "copier");
       await audit(page);
+      await page.goto(`${open.url}/#/groups/careful`);
+      await sees(page, "has read up to an open transaction in partition 0 of pending");
+      await page.goBack();
+      await button(page, "Abort copier").click();
+      await page.getByRole("dialog").locator("[type=submit]").click();
+      await sees(page, "No transaction is open.");
     } finally {
-      producer.stdin.end();
+      for (const child of [producer, reader]) child.kill("SIGKILL");
     }
+    open.run("produce pending", "last\n");
+    await page.goto(`${open.url}/#/topics/pending?committed=1`);
+    await sees(page, "50 records shown.");
+    assert.deepEqual(await values(page).allTextContents(), ["last", ...lines(251, 300).trim().split("\n").reverse()]);
+    await page.goto(`${open.url}/#/topics/pending?committed=1&from=offset&at=298`);
+    await sees(page, "3 records shown.");
+    assert.deepEqual(await values(page).allTextContents(), ["record 298", "record 299", "last"]);
+  }));
+
+test("pages of many partitions show each record once, in the order of their times", () =>
+  visit(open, "", async (page) => {
+    open.run("topic create spread --partitions 20");
+    const all = Array.from({ length: 600 }, (_, at) => ({
+      key: `${at % 77}`,
+      value: `${at}`,
+      timestamp: 1_000_000 + at,
+    }));
+    open.run("produce spread --input json", all.map((record) => `${JSON.stringify(record)}\n`).join(""));
+    await page.goto(`${open.url}/#/topics/spread`);
+    for (let last = 550; last > 50; last -= 50) {
+      await values(page).last().getByText(`${last}`, { exact: true }).waitFor();
+      await button(page, "Older records").click();
+    }
+    await values(page).last().getByText("50", { exact: true }).waitFor();
+    assert.deepEqual(
+      await values(page).allTextContents(),
+      all
+        .slice(50, 550)
+        .map(({ value }) => value)
+        .reverse(),
+    );
+    // The newest records have left the list, so it begins again.
+    await button(page, "Resume live").click();
+    await values(page).first().getByText("599", { exact: true }).waitFor();
+  }));
+
+test("a drain that cannot go on says why", () =>
+  visit(open, "brokers", async (page) => {
+    open.run("topic create pinned");
+    await button(page, "Drain broker 0").click();
+    await button(page.getByRole("dialog"), "Drain").click();
+    await sees(page, /cannot leave broker 0: no other broker can take them/);
+    await audit(page);
+    await button(page, "Stop draining broker 0").click();
+    await button(page.getByRole("dialog"), "Stop draining").click();
+    await button(page, "Drain broker 0").waitFor();
   }));
 
 test("markup, control characters and invalid UTF-8 are shown as text", () =>

@@ -72,6 +72,10 @@ export function Form({
 }: FormProps): JSX.Element {
   const [state, setState] = useState<{ isBusy?: boolean; failure?: Failure }>({});
   const valuesOf = (form: HTMLFormElement): Values => Object.fromEntries(new FormData(form)) as Values;
+  const change = (form: HTMLFormElement): void => {
+    if (state.failure) setState({});
+    onChange?.(valuesOf(form));
+  };
   const send = (event: SubmitEvent): void => {
     event.preventDefault();
     if (state.isBusy || isBlocked) return;
@@ -82,7 +86,7 @@ export function Form({
     );
   };
   return (
-    <form onSubmit={send} onInput={(event) => onChange?.(valuesOf(event.currentTarget))}>
+    <form onSubmit={send} onInput={(event) => change(event.currentTarget)}>
       {children}
       {state.failure && <Failed failure={state.failure} />}
       <div class="buttons">

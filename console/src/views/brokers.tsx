@@ -6,11 +6,12 @@ import type { Reassignment } from "../../gen/admin_pb.js";
 import type { Broker, DescribeBrokerResponse, DescribeClusterResponse } from "../../gen/cluster_pb.js";
 import { admin, cluster } from "../api.js";
 import { bytes, count, duration, plural, sum } from "../format.js";
+import type { Finding } from "../health.js";
 import { useLoad } from "../load.js";
 import { describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Badge, Bar, Card, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
+import { Badge, Banner, Bar, Card, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { type Report, useClusterUsage } from "../usage.js";
 
@@ -23,6 +24,22 @@ function BrokerState({ broker }: { broker: Broker }): JSX.Element {
   if (!broker.draining) return <Badge tone="good">Running</Badge>;
   if (broker.replicaCount === 0) return <Badge tone="neutral">Drained</Badge>;
   return <Badge tone="warning">{stuck > 0 ? `Draining, ${count(stuck)} stuck` : "Draining"}</Badge>;
+}
+
+/** Why replicas cannot leave a broker, and what to do. */
+function obstacles({ id, drainNowhereToGo, drainOffline, drainWaiting }: Broker): Finding[] {
+  const causes: [replicas: number, cause: string, next: string][] = [
+    [drainNowhereToGo, "no other broker can take them", "Add a broker, or give these topics fewer replicas."],
+    [drainOffline, "their partitions have no leader", "Start the brokers that hold them."],
+    [drainWaiting, "another replica is on a broker that is down", "Start that broker."],
+  ];
+  return causes
+    .filter(([replicas]) => replicas > 0)
+    .map(([replicas, cause, next]) => ({
+      tone: "warning",
+      state: `${plural(replicas, "replica")} cannot leave broker ${id}: ${cause}.`,
+      next,
+    }));
 }
 
 function Disks({ own }: { own?: DescribeBrokerResponse }): JSX.Element {
@@ -64,7 +81,7 @@ function DrainDialog({ broker, close }: Closable & { broker: Broker }): JSX.Elem
       <p>
         {cancel
           ? "Replicas that have moved stay where they are."
-          : "All its replicas are copied to other brokers. You can then remove it."}
+          : "Each of its replicas moves to a broker that has none of that partition yet. You can then remove it."}
       </p>
     </Dialog>
   );
@@ -114,8 +131,8 @@ export function BrokerTable({
     />
   );
   const more: Column<Broker>[] = [
-    ["Version", known((one) => one.version)],
-    ["Up for", known((one) => duration(one.uptimeMs)), "number"],
+    ["Version", known((one) => one.version), "widest-only"],
+    ["Up for", known((one) => duration(one.uptimeMs)), "number widest-only"],
     ["Actions", drain, "actions-cell"],
   ];
   return (
@@ -230,6 +247,9 @@ export function Brokers(): JSX.Element {
       <Loaded from={described}>
         {(state) => (
           <>
+            {state.brokers.flatMap(obstacles).map((finding) => (
+              <Banner key={finding.state} {...finding} />
+            ))}
             <div class="card">
               <BrokerTable brokers={state.brokers} usage={usage} isFull />
             </div>

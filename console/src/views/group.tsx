@@ -4,7 +4,7 @@ import { AccessOperation } from "../../gen/access_pb.js";
 import type { GroupDescription, GroupMember, GroupPartition } from "../../gen/group_pb.js";
 import { groups } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
-import { explainLag, type LagSample, lastCommit, totalLag } from "../lag.js";
+import { explainLag, findHeld, type LagSample, lastCommit, totalLag } from "../lag.js";
 import { useLoad } from "../load.js";
 import { onGroup } from "../rights.js";
 import { href } from "../route.js";
@@ -22,6 +22,7 @@ const KEPT = 300;
 interface Watched {
   group: GroupDescription;
   samples: LagSample[];
+  held?: GroupPartition;
 }
 
 function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
@@ -146,6 +147,7 @@ export function Group({ id }: { id: string }): JSX.Element {
       if (!group) throw new Error("The broker has not described the group.");
       return {
         group,
+        held: await findHeld(group, call.signal),
         samples: [...(last?.samples.slice(1 - KEPT) ?? []), { at: Date.now(), lag: totalLag(group) ?? 0 }],
       };
     },
@@ -172,9 +174,9 @@ export function Group({ id }: { id: string }): JSX.Element {
   return (
     <Page title={id} parent={{ title: "Groups", href: href(["groups"]) }} actions={actions}>
       <Loaded from={watched}>
-        {({ group, samples }) => (
+        {({ group, samples, held }) => (
           <>
-            <Banner {...explainLag(group, samples)} />
+            <Banner {...explainLag(group, samples, held)} />
             <Stats
               items={[
                 ["State", <GroupBadge key="state" state={group.state} />],

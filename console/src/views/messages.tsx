@@ -146,20 +146,21 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
   const key = JSON.stringify([source, topic.topicId, params.from, params.at, q, refreshes]);
   const isNewest = start.from === "newest";
   // The list stands still while a record is open.
-  const isLive = isNewest && !paused && !record;
-  const browser = useBrowser(key, source, start, q, isLive);
+  const wantsLive = isNewest && !paused && !record;
+  const browser = useBrowser(key, source, start, q, wantsLive);
+  const isLive = wantsLive && !browser.lacksFirst;
+  const switchLive = (): void => {
+    if (browser.lacksFirst) setRefreshes(refreshes + 1);
+    setParams({ paused: isLive ? "1" : "", record: "" });
+  };
   return (
     <div class={record ? "with-record" : undefined}>
       <div class="card messages">
         <div class="toolbar">
-          <Search label="Search records" placeholder="Search: text, key:… or header.NAME:…" value={q} />
+          <Search label="Search records" placeholder="Search text or key:…" value={q} />
           <StartControls topic={topic} start={start} params={params} />
           {isNewest && (
-            <button
-              type="button"
-              class={isLive ? "live" : undefined}
-              onClick={() => setParams({ paused: isLive ? "1" : "", record: "" })}
-            >
+            <button type="button" class={isLive ? "live" : undefined} onClick={switchLive}>
               <Icon name={isLive ? "pause" : "play"} /> {isLive ? "Pause live" : "Resume live"}
             </button>
           )}

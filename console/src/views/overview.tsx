@@ -13,6 +13,7 @@ import { Banner, Card, Empty, Loaded, Name, None, Page, Stats } from "../ui/part
 import { type Column, Table } from "../ui/table.js";
 import { type Rates, useClusterUsage } from "../usage.js";
 import { BrokerTable } from "./brokers.js";
+import { UsageGaps } from "./gaps.js";
 import { PartitionTable } from "./partitions.js";
 import { CreateTopic } from "./topics.js";
 
@@ -125,6 +126,7 @@ export function Overview(): JSX.Element {
                 </Empty>
               </Card>
             )}
+            <UsageGaps report={usage} />
             <Figures state={state} logBytes={total?.logBytes} />
             {mayDescribe === false ? (
               <Banner

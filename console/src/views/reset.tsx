@@ -32,7 +32,8 @@ function effect({ before, after, error }: ResetResult): JSX.Element | string {
         <Name text={error.message} />
       </span>
     );
-  if (before === undefined || before === after) return <None>No change</None>;
+  if (before === undefined) return `Starts at ${count(after)}`;
+  if (before === after) return <None>No change</None>;
   return after > before
     ? `Skips ${plural(after - before, "record")}`
     : `Reads ${plural(before - after, "record")} again`;

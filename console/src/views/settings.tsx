@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { ConfigEntry } from "../../gen/admin_pb.js";
 import { admin } from "../api.js";
-import { bytes, duration } from "../format.js";
+import { bytes, plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { onTopic, useMay } from "../rights.js";
 import { type Closable, Dialog, Field, Opener, type Values } from "../ui/form.js";
@@ -16,10 +16,28 @@ const EXAMPLES: Record<string, string> = {
   bytes: "In bytes, or such as 512KiB or 2GiB.",
 };
 
+const TIME_UNITS: [ms: number, name: string][] = [
+  [86_400_000, "day"],
+  [3_600_000, "hour"],
+  [60_000, "minute"],
+  [1000, "second"],
+];
+
+/** What the user has typed, as the broker takes it: `7d` for `7 days`. */
+export function settingValue(typed: string = ""): string {
+  const [, number, unit = ""] = /^\s*([\d,]+) *(millisecond|second|minute|hour|day|[KMGT]?i?B)s?\s*$/.exec(typed) ?? [];
+  if (!number) return typed.trim();
+  return number.replaceAll(",", "") + (unit === "millisecond" ? "ms" : unit.endsWith("B") ? unit : unit.charAt(0));
+}
+
 /** A value as people read it: `7 days` for 604800000 ms. */
 export function settingText(value: string, unit: string): string {
   if (unit && (value === "-1" || value === "9223372036854775807")) return "No limit";
-  if (unit === "ms") return duration(Number(value));
+  const [ms, name] = TIME_UNITS.find(([length]) => Number(value) > 0 && Number(value) % length === 0) ?? [
+    1,
+    "millisecond",
+  ];
+  if (unit === "ms") return plural(Number(value) / ms, name);
   return unit === "bytes" ? bytes(Number(value)) : `${value} ${unit}`.trim();
 }
 
@@ -30,7 +48,7 @@ function EditDialog({
   close,
 }: Closable & { topic: string; entry: ConfigEntry; onDone: () => void }): JSX.Element {
   const save = async ({ value: typed = "" }: Values): Promise<string> => {
-    const value = typed.trim();
+    const value = settingValue(typed);
     await admin.alterConfigs(value ? { topic, set: { [entry.name]: value } } : { topic, unset: [entry.name] });
     onDone();
     return value ? `Changed ${entry.name}.` : `${entry.name} has its default again.`;
@@ -65,7 +83,7 @@ export function Settings({ topic, filter }: { topic: string; filter: string }): 
       </strong>{" "}
       {entry.isOverridden && <Badge tone="neutral">Changed</Badge>}
       {entry.unit in EXAMPLES && (
-        <small>
+        <small class="wide-only">
           {entry.value} {entry.unit}
         </small>
       )}

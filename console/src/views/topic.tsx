@@ -11,6 +11,7 @@ import { href, type Params } from "../route.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
+import { UsageGaps } from "./gaps.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { RateCharts } from "./overview.js";
@@ -76,7 +77,8 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
     name,
     async (call) => (await admin.describeTopics({ names: [name] }, call)).results[0]?.topic,
   );
-  const figures = useTopicUsage(described.value ? [name] : []).value?.figures.get(name);
+  const usage = useTopicUsage(described.value ? [name] : []).value;
+  const figures = usage?.figures.get(name);
   const rates = figures?.rates.at(-1);
   const tab = params.tab ?? "messages";
   const tabs = TABS.map((title) => ({
@@ -102,6 +104,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
         {(topic) =>
           topic && (
             <>
+              <UsageGaps report={usage} />
               <Stats
                 items={[
                   ["Records", figures ? count(figures.offsets) : "…"],

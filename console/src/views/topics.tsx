@@ -1,23 +1,28 @@
 /** The list of topics, and the creation of one. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { AccessOperation } from "../../gen/access_pb.js";
 import type { TopicListing } from "../../gen/admin_pb.js";
 import { admin } from "../api.js";
 import { bytes, compact, count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
+import { onTopic, useMay } from "../rights.js";
 import { href, type Params, setParams } from "../route.js";
 import { type Closable, Dialog, Field, Opener, parsePairs, type Values } from "../ui/form.js";
 import { Badge, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 import { type Figures, useTopicUsage } from "../usage.js";
-import { settingText } from "./settings.js";
+import { UsageGaps } from "./gaps.js";
+import { settingText, settingValue } from "./settings.js";
 
 const PAGE_SIZE = 50;
+/** Stands for the name of a new topic until the user has typed one. */
+const UNUSED_NAME = "new-topic-of-the-console";
 
 /** The topic that the dialog's fields describe. Empty fields leave the choice to the cluster. */
 function newTopic(values: Values) {
   const number = (text?: string): number | undefined => (text ? Number(text) : undefined);
-  const named = Object.entries({ "retention.ms": values.retention?.trim(), "cleanup.policy": values.cleanup });
+  const named = Object.entries({ "retention.ms": settingValue(values.retention), "cleanup.policy": values.cleanup });
   const configs = [...named.filter((pair): pair is [string, string] => !!pair[1]), ...parsePairs(values.more, "=")];
   const [partitions, replicationFactor] = [number(values.partitions), number(values.replicas)];
   return { name: values.name?.trim() ?? "", partitions, replicationFactor, configs: Object.fromEntries(configs) };
@@ -29,11 +34,13 @@ function CreateDialog({ close }: Closable): JSX.Element {
   const defaults = useLoad("defaults", (call) => admin.describeConfigs({}, call), 0).value?.configs;
   const retention = defaults?.find((entry) => entry.name === "retention.ms");
   // Only the controllers know the default numbers. They tell them for a topic that is not created.
+  const mayAsk = useMay(onTopic(AccessOperation.CREATE, UNUSED_NAME));
+  const name = settled.name || (mayAsk ? UNUSED_NAME : "");
   const checked = useLoad(
-    JSON.stringify(settled),
+    JSON.stringify([settled, name]),
     async (call) =>
-      settled.name
-        ? (await admin.createTopics({ topics: [newTopic(settled)], validateOnly: true }, call)).results[0]
+      name
+        ? (await admin.createTopics({ topics: [newTopic({ ...settled, name })], validateOnly: true }, call)).results[0]
         : undefined,
     0,
   );
@@ -123,7 +130,12 @@ function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
     ["Written", rate(({ recordsIn }) => `${compact(recordsIn)}/s`), "number"],
     ["Read", rate(({ recordsOut }) => `${compact(recordsOut)}/s`), "number wide-only"],
   ];
-  return <Table label="List of topics" rows={topics} columns={columns} keyOf={(topic) => topic.name} />;
+  return (
+    <>
+      <UsageGaps report={usage} />
+      <Table label="List of topics" rows={topics} columns={columns} keyOf={(topic) => topic.name} />
+    </>
+  );
 }
 
 /** The view of all topics, one page at a time. */

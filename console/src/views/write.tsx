@@ -4,7 +4,7 @@ import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic } from "../../gen/admin_pb.js";
 import type { Record as StoredRecord } from "../../gen/common_pb.js";
 import { producer } from "../api.js";
-import { bytes } from "../format.js";
+import { bytes, plural } from "../format.js";
 import { onTopic } from "../rights.js";
 import { toAnyText, toBytes, toText } from "../text.js";
 import { Action, type Closable, Dialog, Field, parsePairs, type Values } from "../ui/form.js";
@@ -72,7 +72,7 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
         <Field label="Key" hint="Records with the same key stay in order.">
           <input name="key" placeholder="None" autocomplete="off" {...input(key, original?.key)} />
         </Field>
-        <Field label="Partition" hint={`From 0 to ${topic.partitions.length - 1}.`}>
+        <Field label="Partition" hint={`The topic has ${plural(topic.partitions.length, "partition")}.`}>
           <input name="partition" type="number" min={0} max={topic.partitions.length - 1} placeholder="By the key" />
         </Field>
       </div>
