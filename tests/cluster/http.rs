@@ -185,12 +185,14 @@ async fn pages_of_other_sites_can_neither_read_nor_write() {
                 "{line} {header}"
             );
         }
-        let listed = web.grpc::<v1::ListTopicsResponse>(
-            "AdminService/ListTopics",
-            &[header],
-            v1::ListTopicsRequest::default(),
-        );
-        assert_eq!(listed.await, Err("HTTP 403".to_owned()));
+        let listed = web
+            .grpc::<v1::ListTopicsResponse>(
+                "AdminService/ListTopics",
+                &[header],
+                v1::ListTopicsRequest::default(),
+            )
+            .await;
+        assert_eq!(listed, Err("HTTP 403".to_owned()));
     }
     assert_eq!(web.values("").await, [0; 0]);
     let page = web.call("GET /", &["host: console.example", "sec-fetch-site: cross-site"], "").await;

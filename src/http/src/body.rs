@@ -58,14 +58,16 @@ impl Bodies {
     /// Reads a body. One with many bytes or, if it `has_lines`, many records needs a valid credential.
     pub(crate) async fn read(
         &self,
-        upstream: &Upstream,
+        upstream: Upstream,
         head: &Parts,
         body: Body,
         has_lines: bool,
     ) -> Result<HeldBody<'_>, HttpError> {
         let (mut reader, mut room) = (Reader::new(head, body, self.max_bytes)?, Vec::new());
         if !reader.read_up_to(SMALL_BYTES).await? {
-            room.push(reserve(upstream, &self.bytes, announced(head).unwrap_or(self.max_bytes)).await?);
+            room.push(
+                reserve(upstream.clone(), &self.bytes, announced(head).unwrap_or(self.max_bytes)).await?,
+            );
             reader.read_up_to(self.max_bytes).await?;
         }
         let bytes = reader.bytes.freeze();
@@ -79,11 +81,11 @@ impl Bodies {
 
 /// Takes permits for a caller with a valid credential.
 async fn reserve<'a>(
-    upstream: &Upstream,
+    upstream: Upstream,
     room: &'a Semaphore,
     count: usize,
 ) -> Result<SemaphorePermit<'a>, HttpError> {
-    AccessServiceClient::new(upstream.clone()).describe_caller(DescribeCallerRequest {}).await?;
+    AccessServiceClient::new(upstream).describe_caller(DescribeCallerRequest {}).await?;
     let permit = timeout(WAIT_LIMIT, room.acquire_many(count as u32)).await.ok().and_then(Result::ok);
     permit
         .ok_or_else(|| ApiError::new(ErrorCode::Throttled, "too many large requests are in progress").into())

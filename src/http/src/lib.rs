@@ -78,7 +78,7 @@ impl Front {
             (["topics", name, "records"], &Method::GET) => read::read(upstream, name, query).await,
             (["topics", name, "records"], &Method::POST) => {
                 let options = write::Options::parse(query, &head.headers)?;
-                let body = self.bodies.read(&upstream, &head, body, options.has_lines()).await?;
+                let body = self.bodies.read(upstream.clone(), &head, body, options.has_lines()).await?;
                 write::write(upstream, name, &options, &body.bytes).await
             }
             (["session"], &Method::POST) => {
