@@ -48,8 +48,9 @@ pub fn seed_of(bug: Bug) -> u64 {
         Bug::MarkerBeforeDecision => 24,
         Bug::CommitBeforeDurable | Bug::WriteWithoutJoining => 17,
         Bug::UnfencedOwner => 7,
+        Bug::NextMarkerDecides => 6,
         Bug::AckBeforeSync => 4,
-        Bug::HighWatermarkAhead | Bug::MoveBeforeGivenBack | Bug::NextMarkerDecides => 3,
+        Bug::HighWatermarkAhead | Bug::MoveBeforeGivenBack => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
         | Bug::TrustsAbortIndex

@@ -23,7 +23,6 @@ use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 
 /// The most requests that have begun and are not answered. Clients send 5.
@@ -86,8 +85,12 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
         }
     };
     let end = tokio::select! {
+        biased;
         (end, rest) = beginning => {
-            let _ = timeout(rest, &mut answering).await;
+            // Even a timeout of zero lasts until the timer's next tick.
+            if !rest.is_zero() {
+                let _ = timeout(rest, &mut answering).await;
+            }
             end
         }
         end = &mut answering => end,
@@ -177,7 +180,7 @@ async fn read_frame(
         port.operations.room_for_writes().await;
     }
     // If this broker was paused, the client may have given up and used another one.
-    if head.is_harmful_if_late(&frame) && unconstrained(frames.closed()).now_or_never().is_some() {
+    if head.is_harmful_if_late(&frame) && frames.is_closed().await {
         return Err(End::Closed);
     }
     Ok(frame)

@@ -3,10 +3,12 @@
 use super::KafkaPort;
 use super::connection::End;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use std::time::Duration;
 use thalweg_kafka::{Head, Session};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::time::{Instant, timeout_at};
+use tokio::task::unconstrained;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// A connection that sends nothing for this long is closed. The Java client closes its own after 9 minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
@@ -36,12 +38,20 @@ pub struct Frames<'a, R> {
     buffer: BytesMut,
     /// How long the next request may take to begin.
     idle_timeout: Duration,
+    /// Whether [`Frames::is_closed`] was called before.
+    was_checked: bool,
 }
 
 impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
     /// Reads from a new connection.
     pub fn new(port: &'a KafkaPort, from: R) -> Frames<'a, R> {
-        Frames { port, from, buffer: BytesMut::new(), idle_timeout: port.server.handshake_timeout }
+        Frames {
+            port,
+            from,
+            buffer: BytesMut::new(),
+            idle_timeout: port.server.handshake_timeout,
+            was_checked: false,
+        }
     }
 
     /// Waits for the next request. Returns what its first bytes tell. Time counts as idle only after
@@ -70,6 +80,15 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
             }
         }
         std::future::pending().await
+    }
+
+    /// Whether the peer has closed the connection by now.
+    pub async fn is_closed(&mut self) -> bool {
+        if std::mem::replace(&mut self.was_checked, true) {
+            return unconstrained(self.closed()).now_or_never().is_some();
+        }
+        // Tokio reads a new socket before it has asked the kernel for its state. A timer makes it ask.
+        timeout(Duration::from_millis(1), self.closed()).await.is_ok()
     }
 
     /// The whole request of which [`Frames::head`] has returned the length.
