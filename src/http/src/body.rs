@@ -64,7 +64,7 @@ impl Bodies {
         has_lines: bool,
     ) -> Result<HeldBody<'_>, HttpError> {
         let (mut reader, mut room) = (Reader::new(head, body, self.max_bytes)?, Vec::new());
-        if !reader.read_up_to(SMALL_BYTES).await? {
+        if announced(head).is_some_and(|len| len > SMALL_BYTES) || !reader.read_up_to(SMALL_BYTES).await? {
             room.push(
                 reserve(upstream.clone(), &self.bytes, announced(head).unwrap_or(self.max_bytes)).await?,
             );
