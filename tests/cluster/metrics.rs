@@ -38,6 +38,7 @@ fn metrics_match_the_docs() {
             "--transactions-topic-replication-factor",
             "1",
         ],
+        broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         metrics: true,
         ..Setup::default()
     });
@@ -55,6 +56,8 @@ fn metrics_match_the_docs() {
     let mut producer = RunningCommand::start(&open);
     producer.write(b"one\n");
     producer.line();
+
+    let _kafka = ask_with_kafkas_protocol(&cluster);
 
     let mut told: BTreeMap<String, Vec<Family>> = BTreeMap::new();
     // The coordinator computes the lag from time to time.
@@ -92,6 +95,20 @@ fn metrics_match_the_docs() {
     check_values(&told);
 }
 
+/// Sends ApiVersions to the address that `broker list` shows, and returns the open connection.
+fn ask_with_kafkas_protocol(cluster: &Cluster) -> TcpStream {
+    let listed = cluster.cli(&["broker", "list", "-o", "json"]).run().ok().stdout;
+    let listed: serde_json::Value = serde_json::from_slice(&listed).unwrap();
+    let address = listed[0]["kafka_endpoints"][0].as_str().unwrap();
+    let table = cluster.cli(&["broker", "list"]).run().ok().text();
+    assert!(table.lines().nth(1).unwrap().ends_with(address), "{table}");
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0]).unwrap();
+    stream.read_exact(&mut [0; 4]).unwrap();
+    stream
+}
+
 fn check_values(told: &BTreeMap<String, Vec<Family>>) {
     let sum = |name: &str, label: &str, value: &str| -> f64 {
         let has = |labels: &[(String, String)]| labels.iter().any(|(l, v)| l == label && v == value);
@@ -108,6 +125,8 @@ fn check_values(told: &BTreeMap<String, Vec<Family>>) {
     assert_eq!(sum("thalweg_controller_active", "service", "controller"), 1.0);
     assert_eq!(sum("thalweg_unclean_leader_elections_total", "service", "controller"), 0.0);
     assert_eq!(sum("thalweg_group_lag_records", "group", "readers"), 0.0);
+    assert_eq!(sum("thalweg_kafka_request_duration_seconds", "api", "ApiVersions"), 1.0);
+    assert_eq!(sum("thalweg_kafka_connections", "service", "broker"), 1.0);
     assert_eq!(sum("thalweg_broker_fenced", "service", "broker"), 0.0);
 }
 

@@ -1,6 +1,7 @@
 //! The metrics of a broker. They are read from its partitions at each scrape.
 
 mod compaction;
+pub(crate) mod kafka;
 mod transactions;
 
 use crate::broker::Parts;
@@ -148,7 +149,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 41] = [
+pub static FAMILIES: [&Family; 43] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -190,6 +191,8 @@ pub static FAMILIES: [&Family; 41] = [
     &RECOVERED,
     &REFUSED_CREDENTIALS,
     &DENIED,
+    &kafka::CONNECTIONS,
+    &kafka::DURATION,
 ];
 
 /// Reports the metrics of one broker for as long as the broker exists.

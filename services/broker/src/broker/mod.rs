@@ -20,6 +20,7 @@ pub use seams::{BrokerSeams, Port, WallClock};
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataStore;
 use crate::metrics::BrokerSource;
+use crate::metrics::kafka::KafkaMetrics;
 pub(crate) use parts::Parts;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -42,6 +43,7 @@ pub struct BrokerHandle {
     http_listen: Option<SocketAddr>,
     parts: Arc<Parts>,
     calls: Vec<(&'static str, CallMetrics)>,
+    kafka_metrics: Arc<KafkaMetrics>,
     supervisor: Supervisor,
 }
 
@@ -142,6 +144,9 @@ impl BrokerHandle {
         registry.add("broker", id, BrokerSource::new(&self.parts));
         for (port, calls) in &self.calls {
             registry.add("broker", id, calls.source(port));
+        }
+        if self.kafka_listen.is_some() {
+            registry.add("broker", id, self.kafka_metrics.clone());
         }
     }
 

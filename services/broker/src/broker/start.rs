@@ -213,6 +213,7 @@ async fn join_cluster(
         calls.push(("http", server.metrics()));
         serve(supervisor, "http-server", server, port, &parts.engine.shutdown);
     }
+    let kafka_metrics = Arc::default();
     for (index, port) in kafka.into_iter().enumerate() {
         let (operations, budget) = (Arc::clone(&parts.operations), Arc::clone(&parts.half_received));
         let server = KafkaPort::new(
@@ -220,6 +221,7 @@ async fn join_cluster(
             &parts.config,
             (cluster_id.clone(), index),
             budget,
+            Arc::clone(&kafka_metrics),
             parts.engine.shutdown.clone(),
         );
         supervisor.spawn_critical("kafka-server", server.serve(port.incoming));
@@ -242,6 +244,7 @@ async fn join_cluster(
         http_listen,
         parts,
         calls,
+        kafka_metrics,
         supervisor: supervisor.clone(),
     })
 }

@@ -10,6 +10,7 @@ use super::login::Login;
 use super::socket::{self, Outgoing};
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::caller::Caller;
+use crate::metrics::kafka::KafkaMetrics;
 use crate::read::ahead::ReadAhead;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -23,7 +24,7 @@ use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The most requests that have begun and are not answered. Clients send 5.
 const MAX_BEGUN: usize = 64;
@@ -51,6 +52,8 @@ impl From<ProtocolError> for End {
 
 /// A request that has begun, and what must live until its response is sent.
 struct Begun {
+    api: &'static str,
+    since: Instant,
     answer: Answering,
     held: Held,
 }
@@ -66,12 +69,13 @@ struct Held {
 
 /// Serves a connection until it ends or the broker stops.
 pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake }: Accepted) {
+    let _open = port.metrics.connection();
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let login_ended = login.ended();
     let (from, to) = socket::split(io, port.server.stall_timeout);
     let ahead = Arc::new(ReadAhead::new(to.sends_files()));
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
-    let answering = answer_all(to, to_answer);
+    let answering = answer_all(to, to_answer, &port.metrics);
     tokio::pin!(answering);
     let ends_with_connection = AtomicBool::new(false);
     let beginning = async {
@@ -142,6 +146,7 @@ async fn begin_all(
         }
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
         let frame = read_frame(port, &mut frames, head).await?;
+        let since = Instant::now();
         login.note_request();
         ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());
@@ -158,7 +163,8 @@ async fn begin_all(
             let (sender, receiver) = oneshot::channel();
             (answered, earlier) = (Some(sender), Some(receiver));
         }
-        slot.send(Begun { answer, held: Held { call, _bytes: bytes, _answered: answered } });
+        let held = Held { call, _bytes: bytes, _answered: answered };
+        slot.send(Begun { api: head.name, since, answer, held });
         refusal.map_or(Ok(()), Err)?;
     }
 }
@@ -187,14 +193,17 @@ async fn read_frame(
 }
 
 /// Waits for the answers and sends them. Those that are ready together share a write.
-async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>) -> End {
+async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics: &KafkaMetrics) -> End {
     let mut unsent = Unsent::default();
     let answering = async {
         loop {
-            let Some(Begun { answer, held }) = unsent.send_unless_ready(&mut to, begun.recv()).await? else {
+            let Some(Begun { api, since, answer, held }) =
+                unsent.send_unless_ready(&mut to, begun.recv()).await?
+            else {
                 return Ok(());
             };
             let response = unsent.send_unless_ready(&mut to, answer).await??;
+            metrics.answered(api, since.elapsed());
             if let Some(call) = &held.call {
                 call.count_response(response.iter().map(Piece::size).sum());
             }

@@ -9,6 +9,7 @@ mod socket;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
+use crate::metrics::kafka::KafkaMetrics;
 use crate::operations::Operations;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
@@ -25,6 +26,7 @@ pub struct KafkaPort {
     in_flight_bytes: usize,
     /// Limits the bytes of incomplete requests.
     half_received: Arc<ByteBudget>,
+    metrics: Arc<KafkaMetrics>,
     shutdown: Shutdown,
     warnings: LogLimit,
 }
@@ -36,6 +38,7 @@ impl KafkaPort {
         config: &BrokerConfig,
         (cluster_id, port): (ClusterId, usize),
         half_received: Arc<ByteBudget>,
+        metrics: Arc<KafkaMetrics>,
         shutdown: Shutdown,
     ) -> KafkaPort {
         let auto_create_topics = config.kafka.as_ref().is_some_and(|kafka| kafka.auto_create_topics);
@@ -45,6 +48,7 @@ impl KafkaPort {
             server: config.server.clone(),
             in_flight_bytes: config.limits.stream_in_flight_bytes,
             half_received,
+            metrics,
             shutdown,
             warnings: LogLimit::default(),
         }

@@ -2,6 +2,7 @@
 
 use super::oidc::OidcArgs;
 use crate::error::CliError;
+use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -9,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
 use thalweg_client::proto;
-use thalweg_core::access::{Operation, OperationError, Principal, ResourcePattern};
+use thalweg_core::access::{Operation, OperationError, PatternType, Principal, ResourcePattern};
 use thalweg_core::units::{parse_bytes, parse_duration};
 use thalweg_proto::access::rule_to_proto;
 
@@ -158,7 +159,13 @@ pub enum AclCommand {
   thalweg acl remove billing write invoices
 
 {ACL_HELP}"))]
-    Remove(RuleArgs),
+    Remove {
+        #[command(flatten)]
+        rules: RuleArgs,
+        /// Take a * at the end of a name as a part of the name. Kafka's tools can add such rules
+        #[arg(long, env = "THALWEG_ACL_LITERAL", value_parser = FalseyValueParser::new())]
+        literal: bool,
+    },
     /// List the rules
     #[command(visible_alias = "ls")]
     List {
@@ -210,6 +217,14 @@ pub struct RuleArgs {
 }
 
 impl RuleArgs {
+    /// Reads each `NAME*` as one name instead of a prefix.
+    pub fn make_literal(&mut self) {
+        for resource in self.resources.iter_mut().filter(|found| found.pattern == PatternType::Prefixed) {
+            resource.pattern = PatternType::Literal;
+            resource.name.push('*');
+        }
+    }
+
     /// The rules as messages.
     pub fn rules(&self) -> Vec<proto::AccessRule> {
         let rule = |operation, resource: &ResourcePattern| {

@@ -121,7 +121,10 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
             admin.add_access_rules(&rules).await.map_err(failed)?;
             print_rules(global, &rules)
         }
-        AclCommand::Remove(args) => {
+        AclCommand::Remove { rules: mut args, literal } => {
+            if literal {
+                args.make_literal();
+            }
             let removed = admin.remove_access_rules(&args.rules()).await.map_err(failed)?;
             if removed.is_empty() {
                 return Err(

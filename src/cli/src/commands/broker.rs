@@ -169,6 +169,16 @@ async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
                     own.map_or("unknown".to_owned(), |own| own.version.clone()),
                 ]);
             }
+            if cluster.brokers.iter().any(|broker| !broker.kafka_endpoints.is_empty()) {
+                let addresses =
+                    cluster.brokers.iter().map(|broker| match broker.kafka_endpoints.as_slice() {
+                        [] => "none".to_owned(),
+                        all => all.join(","),
+                    });
+                for (row, cell) in rows.iter_mut().zip(["KAFKA".to_owned()].into_iter().chain(addresses)) {
+                    row.push(cell);
+                }
+            }
             print_lines(table(&rows))
         }
     }
@@ -220,6 +230,7 @@ pub fn known_json(broker: &proto::Broker) -> Value {
     json!({
         "id": broker.id,
         "endpoint": broker.endpoint,
+        "kafka_endpoints": broker.kafka_endpoints,
         "rack": broker.rack,
         "fenced": broker.fenced,
         "stopping": broker.stopping,
