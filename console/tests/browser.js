@@ -19,6 +19,8 @@ function cluster(name) {
 
 export const open = cluster("OPEN");
 export const secured = cluster("SECURED");
+// Two brokers that copy slowly.
+export const pair = cluster("PAIR");
 
 // No name but other.test resolves, and that is this machine.
 const args = ["--host-resolver-rules=MAP other.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];

@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { after, test } from "node:test";
-import { audit, browser, keyboardOf, mouse, open, secured, sees, visit } from "./browser.js";
+import { audit, browser, keyboardOf, mouse, open, pair, secured, sees, visit } from "./browser.js";
 
 after(() => browser.close());
 
@@ -249,6 +249,32 @@ test("a drain that cannot go on says why", () =>
     await button(page, "Stop draining broker 0").click();
     await button(page.getByRole("dialog"), "Stop draining").click();
     await button(page, "Drain broker 0").waitFor();
+  }));
+
+test("a move shows its progress until it is cancelled", () =>
+  visit(pair, "brokers", async (page) => {
+    pair.run("topic create moved --partitions 1 --replication-factor 1");
+    pair.run("topic reassign moved --replicas 1 --wait");
+    pair.run("produce moved --compression none", `${"x".repeat(10_000)}\n`.repeat(4000));
+    pair.run("topic reassign moved --replicas 2");
+    const moves = page.getByRole("region", { name: "List of moves" });
+    await sees(moves, /records left/);
+    await moves.locator("progress:not([value='0'])").waitFor();
+    pair.run("topic reassign moved --cancel");
+    await sees(page, "No partition is moving.");
+  }));
+
+test("the live list follows a topic that is deleted and created again", () =>
+  visit(open, "", async (page) => {
+    open.run("topic create again --partitions 1");
+    open.run("produce again", lines(0, 3));
+    await page.goto(`${open.url}/#/topics/again`);
+    await link(page, "record 2").waitFor();
+    open.run("topic delete again");
+    open.run("topic create again --partitions 1");
+    open.run("produce again", lines(10, 15));
+    await link(page, "record 10").waitFor();
+    assert.deepEqual(await values(page).allTextContents(), lines(10, 15).trim().split("\n").reverse());
   }));
 
 test("markup, control characters and invalid UTF-8 are shown as text", () =>
