@@ -21,8 +21,7 @@ const WARN_AFTER_MS = 3_000;
 const CHANNEL_OPTIONS: grpc.ChannelOptions = {
   "grpc.max_receive_message_length": 256 << 20,
   "grpc.keepalive_time_ms": 10_000,
-  // A silent connection must be replaced before the session of a member expires.
-  "grpc.keepalive_timeout_ms": 5_000,
+  "grpc.keepalive_timeout_ms": 10_000,
   "grpc.initial_reconnect_backoff_ms": 100,
   "grpc.max_reconnect_backoff_ms": 1_000,
   "grpc.enable_retries": 0,

@@ -1,5 +1,5 @@
 //! The middleware of all gRPC servers. [`GrpcServer`](crate::GrpcServer) applies it in this order, outermost
-//! first: stalled uploads, trace (metrics and spans), the size of headers, deadline, the limit of calls for
+//! first: reset and stalled uploads, trace (metrics and spans), the size of headers, deadline, the limit of calls for
 //! each connection, panic, routes.
 //!
 //! Each layer has a cost for each call. Only the first also has a cost for each message of a stream: it reads
@@ -8,6 +8,7 @@
 pub mod deadline;
 pub(crate) mod headers;
 pub mod panic;
+pub(crate) mod reset;
 pub(crate) mod span;
 pub mod stall;
 pub mod trace;

@@ -26,10 +26,9 @@ _WARN_AFTER = 3.0
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 256 << 20),
     ("grpc.keepalive_time_ms", 10_000),
-    # A silent connection must be replaced before the session of a member expires.
-    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.keepalive_timeout_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
-    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.http2.ping_timeout_ms", 10_000),
     ("grpc.use_local_subchannel_pool", 1),
     # Despite its name, this is the time limit for connecting.
     ("grpc.min_reconnect_backoff_ms", 5_000),

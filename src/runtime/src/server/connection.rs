@@ -32,6 +32,7 @@ use crate::coalesce_writes::WriteCoalescer;
 use crate::layers::deadline::DeadlineLayer;
 use crate::layers::headers::{HTTP2_FACTOR, HeaderLimitLayer};
 use crate::layers::panic::CatchPanicLayer;
+use crate::layers::reset::ResetBody;
 use crate::layers::stall::StallGuard;
 use crate::layers::trace::TraceLayer;
 use crate::net::Connection;
@@ -324,7 +325,7 @@ where
 
     fn call(&mut self, request: Request<B>) -> S::Future {
         let (head, body) = request.into_parts();
-        let body = Body::new(self.stall.guard(head.uri.path(), body));
+        let body = Body::new(self.stall.guard(head.uri.path(), ResetBody::new(body, head.version)));
         let mut request = Request::from_parts(head, body);
         request.extensions_mut().insert(self.info.clone());
         request.extensions_mut().insert(self.connection.clone());

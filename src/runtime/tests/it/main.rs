@@ -10,5 +10,6 @@ mod echo;
 mod hostile;
 mod limits;
 mod ops;
+mod reset;
 mod signals;
 mod stall;
