@@ -123,6 +123,7 @@ async fn begin_all(
         in_flight.room().await;
         // Reading on while a request waits shows when the peer closes the connection.
         let head = frames.head(&session, || in_flight.used() > 0).await?;
+        let since = Instant::now();
         let mut call = None;
         if head.kind != Kind::Greeting {
             let access = login.access().await?.for_call(format_args!("kafka/{}", head.name));
@@ -146,7 +147,6 @@ async fn begin_all(
         }
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
         let frame = read_frame(port, &mut frames, head).await?;
-        let since = Instant::now();
         login.note_request();
         ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());

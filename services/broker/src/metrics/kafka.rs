@@ -10,7 +10,7 @@ pub(super) static CONNECTIONS: Family =
     Family::gauge("thalweg_kafka_connections", "Connections with Kafka's protocol that are open.", &[]);
 pub(super) static DURATION: Family = Family::histogram(
     "thalweg_kafka_request_duration_seconds",
-    "How long requests with Kafka's protocol took, from their last byte until the response was ready. Fetch includes its wait for records, and JoinGroup its wait for other members.",
+    "How long requests with Kafka's protocol took, from their first bytes until the response was ready. Fetch includes its wait for records, and JoinGroup its wait for other members.",
     &["api"],
 );
 
