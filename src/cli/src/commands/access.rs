@@ -11,7 +11,7 @@ use crate::time::now;
 use serde_json::{Value, json};
 use thalweg_client::{ClientError, proto};
 use thalweg_core::Timestamp;
-use thalweg_core::access::AccessRule;
+use thalweg_core::access::{AccessRule, PatternType};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
 
 pub fn failed(error: ClientError) -> CliError {
@@ -127,9 +127,11 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
             }
             let removed = admin.remove_access_rules(&args.rules()).await.map_err(failed)?;
             if removed.is_empty() {
-                return Err(
-                    CliError::failed("there is no such rule").with_hint("list the rules: thalweg acl list")
-                );
+                let hint = match args.resources.iter().any(|one| one.pattern == PatternType::Prefixed) {
+                    true => "list the rules: thalweg acl list. If the * is a part of the name, add --literal",
+                    false => "list the rules: thalweg acl list",
+                };
+                return Err(CliError::failed("there is no such rule").with_hint(hint));
             }
             print_rules(global, &removed)
         }
