@@ -4,6 +4,7 @@
 mod bad_input;
 mod groups;
 mod records;
+mod topics;
 mod transactions;
 mod versions;
 

@@ -4,6 +4,7 @@ use super::Secured;
 use serde_json::{Value, json};
 use std::time::Duration;
 use thalweg_runtime::telemetry::receiver::{OtlpReceiver, ReceivedLog};
+use thalweg_tests::kafka;
 
 /// The lines of the audit log. The server must write JSON.
 fn audit_lines(secured: &Secured) -> Vec<Value> {
@@ -29,6 +30,10 @@ fn the_audit_log_tells_who_did_what_from_where_and_by_which_rule() {
         let mut request = tonic::Request::new(crate::harness::fetch_request("events", 0, 0));
         request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
         client.fetch(request).await.unwrap();
+        let mut with_kafka = secured.kafka_as("billing", &token).await;
+        let request = kafka::produce_request("secrets", 0, -1, crate::harness::batch(&[b"one"]));
+        with_kafka.call(12, &request).await.unwrap();
+        with_kafka.call(12, &kafka::fetch_request("secrets", 0, 0)).await.unwrap();
     });
     std::fs::write(secured.token_file("password"), "correct horse").unwrap();
     secured.admin(&["user", "create", "alice", "--password-file", &secured.token_file("password")]);
@@ -54,6 +59,10 @@ fn the_audit_log_tells_who_did_what_from_where_and_by_which_rule() {
             "request": "deny user:billing write on topic \"secrets\""}),
         json!({"message": "change", "method": "create_user", "request": "user \"user:alice\""}),
         json!({"message": "credential refused"}),
+        json!({"message": "denied", "principal": "user:billing", "path": "kafka/Produce", "operation": "write",
+            "resource": "topic \"secrets\"", "rule": "deny user:billing write on topic \"secrets\""}),
+        json!({"message": "allowed", "principal": "user:billing", "path": "kafka/Fetch", "operation": "read",
+            "resource": "topic \"secrets\""}),
     ];
     for fields in expected {
         let has_all =

@@ -199,10 +199,9 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
             entity_type: "user".into(),
             entity_name: Some("alice".into())
         })],
-        ops: vec![message!(alter_client_quotas_request::OpData {
-            key: "producer_byte_rate".into(),
-            value: 65_536.0
-        })],
+        ops: ["producer_byte_rate", "consumer_byte_rate"]
+            .map(|key| message!(alter_client_quotas_request::OpData { key: key.into(), value: 65_536.0 }))
+            .to_vec(),
     });
     assert_eq!(
         codes(&admin.call(1, &message!(AlterClientQuotasRequest { entries: vec![quota] })).await.unwrap()),
@@ -215,6 +214,10 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
     let written =
         alice.call(12, &kafka::produce_request("events", 0, -1, batch(&[&vec![7; 900_000]]))).await.unwrap();
     assert!(codes(&written).is_empty() && written.throttle_time_ms > 0, "{written:?}");
+    secured.admin(&["acl", "add", "alice", "read", "events"]);
+    let fetched = alice.call(12, &kafka::fetch_request("events", 0, 0)).await.unwrap();
+    let records = fetched.responses[0].partitions[0].records.as_ref().unwrap();
+    assert!(records.len() > 900_000 && fetched.throttle_time_ms > 0, "{} ms", fetched.throttle_time_ms);
 
     let mut with_password = secured.kafka_as("alice", PASSWORD).await;
     let keys = message!(alter_user_scram_credentials_request::ScramCredentialDeletion {

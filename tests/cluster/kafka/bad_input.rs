@@ -1,7 +1,7 @@
 //! What is no request, or too large a one.
 
 use super::{address, connect, start};
-use crate::harness::{Cli, within};
+use crate::harness::{Cli, eventually, within};
 use kafka_wire::ApiVersionsRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -44,6 +44,15 @@ async fn a_connection_with_an_impossible_request_is_closed_and_others_go_on() {
 }
 
 #[tokio::test]
+async fn the_log_names_a_grpc_client() {
+    let (dev, api) = start().await;
+    exchange(&address(&api).await, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+    eventually("the log has the cause", || {
+        String::from_utf8(dev.log()).unwrap().contains("the peer speaks gRPC").then_some(())
+    });
+}
+
+#[tokio::test]
 async fn a_newer_client_learns_the_versions_of_api_versions() {
     let (_dev, api) = start().await;
     let mut kafka = connect(&api).await;
@@ -59,7 +68,8 @@ async fn a_newer_client_learns_the_versions_of_api_versions() {
 async fn requests_that_only_claim_to_be_large_take_no_memory() {
     let (dev, api) = start().await;
     let (address, before, mut half_open) = (address(&api).await, dev.resident_bytes(), Vec::new());
-    for _ in 0..500 {
+    thalweg_runtime::process::raise_nofile_limit().unwrap();
+    for _ in 0..3_000 {
         let mut stream = TcpStream::connect(&address).await.unwrap();
         stream.write_all(&head(100 << 20, 0, 9)).await.unwrap();
         half_open.push(stream);

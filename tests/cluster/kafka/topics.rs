@@ -1,0 +1,44 @@
+//! The automatic creation of topics.
+
+use super::{connect, start};
+use crate::harness::{Api, Cluster, Setup};
+use kafka_wire::MetadataRequest;
+use kafka_wire::metadata_request::MetadataRequestTopic;
+use thalweg_tests::kafka::codes;
+use thalweg_tests::kafka_message as message;
+
+const UNKNOWN_TOPIC: i16 = 3;
+
+/// Asks for the metadata of a topic that does not exist. Returns whether the broker has created it.
+async fn creates(api: &Api, allow_auto_topic_creation: bool) -> bool {
+    let topics = Some(vec![message!(MetadataRequestTopic { name: Some("new".into()) })]);
+    let request =
+        message!(MetadataRequest { topics: topics, allow_auto_topic_creation: allow_auto_topic_creation });
+    match codes(&connect(api).await.call(12, &request).await.unwrap())[..] {
+        [UNKNOWN_TOPIC] => false,
+        // The topic may have no leader yet.
+        [] | [5, ..] => true,
+        ref other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_dev_creates_topics_by_default_and_only_if_the_client_allows_it() {
+    let (dev, api) = start().await;
+    assert!(!creates(&api, false).await);
+    assert!(creates(&api, true).await);
+    dev.cli(&["topic", "describe", "new"]).run().ok();
+
+    let mut cluster = Cluster::start_with(Setup {
+        controllers: 1,
+        brokers: 1,
+        broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
+        ..Setup::default()
+    });
+    assert!(!creates(&cluster.api(1).await, true).await);
+    cluster.broker(1).stop();
+    cluster.broker(1).set_flag("--kafka-auto-create-topics", "true");
+    cluster.broker(1).start();
+    assert!(creates(&cluster.api(1).await, true).await);
+    cluster.cli(&["topic", "describe", "new"]).run().ok();
+}
