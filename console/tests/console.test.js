@@ -255,13 +255,61 @@ test("a move shows its progress until it is cancelled", () =>
   visit(pair, "brokers", async (page) => {
     pair.run("topic create moved --partitions 1 --replication-factor 1");
     pair.run("topic reassign moved --replicas 1 --wait");
-    pair.run("produce moved --compression none", `${"x".repeat(10_000)}\n`.repeat(4000));
+    pair.run("produce moved --compression none", `${"x".repeat(10_000)}\n`.repeat(6000));
     pair.run("topic reassign moved --replicas 2");
     const moves = page.getByRole("region", { name: "List of moves" });
     await sees(moves, /records left/);
     await moves.locator("progress:not([value='0'])").waitFor();
+    await audit(page);
     pair.run("topic reassign moved --cancel");
     await sees(page, "No partition is moving.");
+  }));
+
+test("the overview names a stopped broker and its partitions", () =>
+  visit(pair, "", async (page) => {
+    pair.run("topic create copied --partitions 1 --replication-factor 2");
+    pair.run("topic create alone --partitions 1 --replication-factor 1");
+    pair.run("topic reassign alone --replicas 2 --wait");
+    process.kill(Number(process.env.PAIR_SECOND_PID), "SIGKILL");
+    await sees(page, "Broker 2 is down, and 1 partition is offline.");
+    const partitions = page.getByRole("region", { name: "List of partitions" });
+    await sees(partitions.getByRole("row", { name: /alone/ }), "Offline");
+    await sees(partitions.getByRole("row", { name: /copied/ }), "Under-replicated");
+    await audit(page);
+  }));
+
+test("the list of topics has pages and a search", () =>
+  visit(open, "topics", async (page) => {
+    const names = Array.from({ length: 52 }, (_, index) => `paged-${100 + index}`);
+    const shown = page.getByRole("table").getByRole("link");
+    open.run(`topic create ${names.join(" ")} --partitions 1`);
+    await page.getByLabel("Search topics").fill("paged");
+    await link(page, "paged-149").waitFor();
+    assert.deepEqual(await shown.allTextContents(), names.slice(0, 50));
+    await link(page, "Next").click();
+    await link(page, "paged-151").waitFor();
+    assert.deepEqual(await shown.allTextContents(), names.slice(50));
+    await page.getByLabel("Search topics").fill("d-12");
+    await link(page, "paged-120").waitFor();
+    assert.deepEqual(await shown.allTextContents(), names.slice(20, 30));
+  }));
+
+test("a group of Kafka's clients shows its protocol, its member and its lag", () =>
+  visit(open, "groups", async (page) => {
+    open.run("topic create classic --partitions 1");
+    open.run("produce classic", lines(0, 3));
+    const settings = "-X auto.offset.reset=earliest -X auto.commit.interval.ms=100 -X client.id=the-kcat";
+    const flags = `-b ${process.env.OPEN_KAFKA} ${settings} -G with-kcat classic`;
+    const member = spawn(process.env.KCAT, flags.split(" "), { stdio: "ignore" });
+    try {
+      await sees(page.getByRole("row", { name: /with-kcat/ }), "Kafka classic (consumer)");
+      await link(page, "with-kcat").click();
+      await sees(page.getByRole("region", { name: "List of members" }), "the-kcat");
+      await sees(page, "The group has read everything.");
+      await audit(page);
+    } finally {
+      member.kill();
+    }
   }));
 
 test("the live list follows a topic that is deleted and created again", () =>
