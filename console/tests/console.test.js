@@ -97,7 +97,8 @@ test("a user with few rights does the same, and is told what is refused", () =>
     await link(page, "shop-orders").waitFor();
     assert.equal(await link(page, "salaries").count(), 0);
     await link(page, "shop-orders").click();
-    await button(page, "Delete topic").click({ force: true });
+    // The button works until the page knows the user's rights.
+    await page.getByRole("button", { name: "Delete topic", disabled: true }).click({ force: true });
     await sees(page, /You need the right .*delete/);
     for (const view of ["topics/salaries", "brokers", "transactions", "access"]) {
       await page.goto(`${secured.url}/#/${view}`);
