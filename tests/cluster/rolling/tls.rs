@@ -57,7 +57,7 @@ async fn read(config: ClientConfig, wanted: &AtomicUsize) -> Reading {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long: too slow without optimisation"]
 fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
     let (certificates, tokens) = (Certificates::new(), tempfile::tempdir().unwrap());
     let path = |name: &str| tokens.path().join(name).to_str().unwrap().to_owned();
@@ -99,7 +99,7 @@ fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long: too slow without optimisation"]
 fn a_ca_is_replaced_without_an_error_for_clients() {
     let (certificates, next) = (Certificates::new(), Certificates::new());
     let mut variables = certificates.of_server("required");
