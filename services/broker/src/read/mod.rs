@@ -12,6 +12,7 @@ pub mod stored;
 pub mod tail;
 
 use std::time::Duration;
+use thalweg_core::batch::BatchIter;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::read::{ReadLimits, StoredBatches, read_batches};
@@ -179,13 +180,14 @@ pub fn read(
     };
     let mut from = from;
     loop {
-        let Some(read) = read_batches(partition, from, options.bound, limits)? else { return Ok(None) };
+        let Some(mut read) = read_batches(partition, from, options.bound, limits)? else { return Ok(None) };
         let (data, count, bytes, next_offset) = match options.format {
             Format::Batches => {
                 let bytes = read.data.len();
                 (v1::partition_data::Data::RecordBatches(read.data), read.records, bytes, read.next_offset)
             }
             Format::Records => {
+                keep_first_epoch(&mut read, from);
                 let (records, bytes, next) = records(&read, from, options, amount, scratch)?;
                 if records.is_empty() && next == from {
                     return Ok(None);
@@ -211,6 +213,22 @@ pub fn read(
             log_start_offset: read.log_start_offset,
             last_epoch: read.last_epoch,
         }));
+    }
+}
+
+/// Drops the batches after those of the first leader epoch. Plain records have no epoch of their own, and a reader
+/// needs it to tell a record that it has handled from one that has replaced it.
+fn keep_first_epoch(read: &mut StoredBatches, from: Offset) {
+    let headers = BatchIter::new(&read.data).map_while(Result::ok).map(|batch| batch.header);
+    let mut headers = headers.peekable();
+    let first = headers.peek().map(|header| header.leader_epoch);
+    let Some(epoch) = first.filter(|epoch| *epoch != read.last_epoch) else { return };
+    let (len, next_offset) = headers
+        .take_while(|header| header.leader_epoch == epoch)
+        .fold((0, from), |(len, _), header| (len + header.size(), header.next_offset()));
+    if next_offset > from {
+        read.data.truncate(len);
+        (read.next_offset, read.last_epoch) = (next_offset, epoch);
     }
 }
 

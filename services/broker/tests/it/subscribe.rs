@@ -244,6 +244,23 @@ async fn a_member_gets_records_that_replaced_lost_ones() {
     assert_eq!(offsets[0].leader_epoch, Some(second), "for the next one to be told as well");
 }
 
+/// A library skips the records that it has handled before a reconnection only if their epoch is the same.
+#[tokio::test]
+async fn the_records_of_one_event_have_one_leader_epoch() {
+    let mut setup = with_topic(1).await;
+    let [first, second] = crate::fetch::in_two_epochs(&mut setup.cluster).await;
+    let large_chunks = v1::SubscribeStart { max_chunk_bytes: None, ..start(options("m")) };
+    let mut member = Member::start(&setup.cluster, large_chunks).await;
+    member.credit(1 << 20, None).await;
+    assert!(matches!(member.next().await, Event::Joined(_)));
+    assert_eq!(member.assigned().await.len(), 1);
+    for (next_offset, epoch) in [(3, first), (6, second)] {
+        let data = member.records().await;
+        let found = (crate::fetch::values(&data).len(), data.next_offset, data.last_leader_epoch);
+        assert_eq!(found, (3, next_offset, Some(epoch)));
+    }
+}
+
 #[tokio::test]
 async fn batches_are_sent_as_stored() {
     let GroupSetup { cluster, .. } = &with_topic(1).await;
