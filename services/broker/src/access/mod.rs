@@ -12,6 +12,7 @@
 mod answers;
 mod audit;
 mod authenticate;
+mod caller;
 mod config;
 mod connections;
 mod fetch_stream;
@@ -29,6 +30,7 @@ mod subscribe;
 pub use answers::{FilteredAnswer, filter_metadata};
 pub use audit::{EndedChange, Origin};
 pub use authenticate::{AccessControl, Shown};
+pub use caller::{COORDINATOR_WAIT, Caller, Source};
 pub use config::{AccessConfig, AccessMode, SecretHash};
 pub use fetch_stream::check_assignments;
 pub use methods::Method;

@@ -9,7 +9,6 @@
 //! image can lack a topic that exists.
 
 mod error;
-mod parts;
 mod seams;
 mod start;
 mod stop;
@@ -18,13 +17,13 @@ pub use error::{BrokerError, ServeError, StartError};
 pub use seams::{BrokerSeams, Port, WallClock};
 
 use crate::config::BrokerConfig;
-use crate::metadata::MetadataStore;
+use crate::kafka::metrics::KafkaMetrics;
 use crate::metrics::BrokerSource;
-use crate::metrics::kafka::KafkaMetrics;
-pub(crate) use parts::Parts;
+use crate::parts::Parts;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use thalweg_client::controllers::MetadataStore;
 use thalweg_core::Clock;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::storage::Storage;

@@ -4,8 +4,6 @@ use super::seams::{BrokerSeams, Port};
 use super::stop::ControlledShutdown;
 use super::{BrokerHandle, StartError};
 use crate::access::AccessMode;
-use crate::broker::Parts;
-use crate::clock_check::watch_clock;
 use crate::config::BrokerConfig;
 use crate::config::KafkaConfig;
 use crate::controller::{
@@ -13,12 +11,14 @@ use crate::controller::{
     register, report_outdated_metadata,
 };
 use crate::grpc;
+use crate::health::clock_check::watch_clock;
+use crate::health::unreachable_brokers;
+use crate::health::warnings;
 use crate::kafka::KafkaPort;
-use crate::metadata::MetadataStore;
-use crate::unreachable_brokers;
-use crate::warnings;
+use crate::parts::Parts;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
+use thalweg_client::controllers::MetadataStore;
 use thalweg_client::controllers::{ClusterClock, watch_metadata};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::features::KAFKA_LEVEL;
@@ -180,7 +180,7 @@ async fn join_cluster(
     }
     let (listen, internal_listen) = (public.address, internal.address);
     let parts = Parts::new(config, clock, link, metadata, replicas, dialer, shutdown);
-    let mut reporter = Reporter::new(Arc::clone(&parts.local), lost, outdated);
+    let mut reporter = Reporter::new(Arc::clone(&parts.reports), lost, outdated);
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.
     if !reporter.report_once(deadline).await {
@@ -309,7 +309,7 @@ fn spawn_tasks(
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
-    supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(&parts.local)));
+    supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(&parts.reports)));
     supervisor.spawn_critical(
         "open-transactions",
         crate::transaction::outcomes::watch(Arc::clone(&parts.transactions)),
@@ -324,7 +324,7 @@ fn spawn_optimised_tasks(supervisor: &Supervisor, parts: &Arc<Parts>, cluster_id
     let shutdown = || parts.engine.shutdown.clone();
     let (replicas, clock) = (|| Arc::clone(&parts.engine.replicas), || Arc::clone(&parts.engine.clock));
     supervisor.spawn_critical("flushes", upkeep::flush_due(replicas(), clock(), shutdown()));
-    supervisor.spawn_critical("isr", isr::run(Arc::clone(&parts.local)));
+    supervisor.spawn_critical("isr", isr::run(Arc::clone(&parts.reports)));
     supervisor.spawn_critical("scan", repair::scan(Arc::clone(&parts.engine), parts.config.scan_rate));
     let seams = FollowerContext {
         me: parts.config.node_id,

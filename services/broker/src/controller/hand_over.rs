@@ -4,7 +4,7 @@
 //! The controllers choose the new leader among the replicas that have all committed records. If there is
 //! none, the leadership stays here. The broker learns the result from the metadata.
 
-use crate::local::Local;
+use super::Reports;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
@@ -19,21 +19,21 @@ use thalweg_proto::internal::v1 as internal;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends the requests until the broker stops.
-pub async fn run(local: Arc<Local>) {
+pub async fn run(reports: Arc<Reports>) {
     loop {
         tokio::select! {
-            () = local.engine.hand_overs.requested() => {}
-            () = local.engine.shutdown.triggered() => return,
+            () = reports.engine.hand_overs.requested() => {}
+            () = reports.engine.shutdown.triggered() => return,
         }
         // An older cluster does not support this command. There the broker keeps the leadership.
-        let is_known = local.engine.metadata.image().feature_level() >= HAND_OVER_LEVEL;
-        let requests = local.engine.hand_overs.take(MAX_PARTITION_CHANGES);
+        let is_known = reports.engine.metadata.image().feature_level() >= HAND_OVER_LEVEL;
+        let requests = reports.engine.hand_overs.take(MAX_PARTITION_CHANGES);
         if is_known && !requests.is_empty() {
-            send(&local, &requests).await;
+            send(&reports, &requests).await;
         }
         tokio::select! {
             () = tokio::time::sleep(PAUSE) => {}
-            () = local.engine.shutdown.triggered() => return,
+            () = reports.engine.shutdown.triggered() => return,
         }
     }
 }
@@ -48,14 +48,14 @@ fn to_proto(request: &HandOver) -> internal::HandOverPartition {
     }
 }
 
-async fn send(local: &Local, requests: &[HandOver]) {
-    let Some(own_epoch) = local.controller.epoch() else { return };
+async fn send(reports: &Reports, requests: &[HandOver]) {
+    let Some(own_epoch) = reports.controller.epoch() else { return };
     let request = internal::HandOverPartitionsRequest {
-        broker_id: local.config.node_id.get(),
+        broker_id: reports.config.node_id.get(),
         broker_epoch: own_epoch.get(),
         partitions: requests.iter().map(to_proto).collect(),
     };
-    match local.controller.hand_over_partitions(request, local.config.intervals.controller_call).await {
+    match reports.controller.hand_over_partitions(request, reports.config.intervals.controller_call).await {
         Ok(answer) => {
             for (request, result) in requests.iter().zip(answer.results) {
                 log_result(request, result.error.as_ref().map(ApiError::from_proto));

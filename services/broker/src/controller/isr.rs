@@ -1,7 +1,7 @@
 //! Asks the controllers for ISR changes of all partitions that this broker leads. Changes are batched, with
 //! one request at a time. A change takes effect when the metadata contains it.
 
-use crate::local::Local;
+use super::Reports;
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -35,23 +35,23 @@ type Change = (Arc<Partition>, IsrProposal);
 type Sending = Pin<Box<dyn Future<Output = Vec<(Change, Outcome)>> + Send>>;
 
 /// Keeps the ISR of each partition that this broker leads up to date, until the broker stops.
-pub async fn run(local: Arc<Local>) {
-    let every = (local.config.replication.lag_time_max / 2).max(Duration::from_millis(1));
+pub async fn run(reports: Arc<Reports>) {
+    let every = (reports.config.replication.lag_time_max / 2).max(Duration::from_millis(1));
     let mut updater = IsrUpdater {
         waiting: HashMap::new(),
-        local: Arc::clone(&local),
+        reports: Arc::clone(&reports),
         retry_at: None,
         sending: None,
         backoff_until: None,
     };
-    let mut applied = local.engine.replicas.watch();
+    let mut applied = reports.engine.replicas.watch();
     let mut next_round = Instant::now() + every;
     // The partitions that the current round has not checked yet, and when it continues.
     let (mut unchecked, mut next_part) = (Vec::new(), Instant::now());
     loop {
         let retry_at = updater.retry_at;
         let partitions = tokio::select! {
-            requested = local.engine.isr_checks.next() => requested,
+            requested = reports.engine.isr_checks.next() => requested,
             // A replica's broker may have become active, or a requested change may be in effect.
             changed = applied.changed(), if !updater.waiting.is_empty() => match changed {
                 Ok(()) => std::mem::take(&mut updater.waiting),
@@ -60,7 +60,7 @@ pub async fn run(local: Arc<Local>) {
             () = tokio::time::sleep_until(if unchecked.is_empty() { next_round } else { next_part }) => {
                 if unchecked.is_empty() {
                     next_round = Instant::now() + every;
-                    let replicas = Arc::clone(&local.engine.replicas);
+                    let replicas = Arc::clone(&reports.engine.replicas);
                     match blocking::run(move || replicas.led_partitions()).await {
                         Ok(led) => unchecked = led,
                         Err(error) => tracing::error!(%error, "could not list the partitions for the isr check"),
@@ -81,14 +81,14 @@ pub async fn run(local: Arc<Local>) {
                 updater.answered(answers);
                 std::mem::take(&mut updater.waiting)
             }
-            () = local.engine.shutdown.triggered() => return,
+            () = reports.engine.shutdown.triggered() => return,
         };
         updater.check(partitions);
     }
 }
 
 struct IsrUpdater {
-    local: Arc<Local>,
+    reports: Arc<Reports>,
     // Partitions whose ISR lacks a replica, as far as this broker knows.
     waiting: Partitions,
     retry_at: Option<Instant>,
@@ -99,12 +99,12 @@ struct IsrUpdater {
 
 impl IsrUpdater {
     fn check(&mut self, partitions: Partitions) {
-        let Some(own_epoch) = self.local.controller.epoch() else {
+        let Some(own_epoch) = self.reports.controller.epoch() else {
             self.waiting.extend(partitions);
             return;
         };
-        let image = self.local.engine.metadata.snapshot();
-        let max_lag = self.local.config.replication.lag_time_max;
+        let image = self.reports.engine.metadata.snapshot();
+        let max_lag = self.reports.config.replication.lag_time_max;
         let active =
             |id: BrokerId| image.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch);
         let mut changes: Vec<Change> = Vec::new();
@@ -151,7 +151,7 @@ impl IsrUpdater {
                 "asking for an isr change"
             );
         }
-        self.sending = Some(Box::pin(send(Arc::clone(&self.local), own_epoch.get(), changes)));
+        self.sending = Some(Box::pin(send(Arc::clone(&self.reports), own_epoch.get(), changes)));
     }
 
     fn retry_in(&mut self, pause: Duration) {
@@ -170,14 +170,14 @@ impl IsrUpdater {
     }
 }
 
-async fn send(local: Arc<Local>, own_epoch: i64, changes: Vec<Change>) -> Vec<(Change, Outcome)> {
+async fn send(reports: Arc<Reports>, own_epoch: i64, changes: Vec<Change>) -> Vec<(Change, Outcome)> {
     let request = internal::AlterPartitionsRequest {
-        broker_id: local.config.node_id.get(),
+        broker_id: reports.config.node_id.get(),
         broker_epoch: own_epoch,
         changes: changes.iter().map(|(partition, proposal)| change(partition, proposal)).collect(),
     };
     let results =
-        match local.controller.alter_partitions(request, local.config.intervals.controller_call).await {
+        match reports.controller.alter_partitions(request, reports.config.intervals.controller_call).await {
             Ok(answer) if answer.results.len() == changes.len() => answer.results,
             Ok(_) => {
                 tracing::error!("a controller answered for other partitions than those in the request");

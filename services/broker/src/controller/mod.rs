@@ -11,11 +11,13 @@ pub mod isr;
 mod leaderless;
 mod link;
 mod metadata_read_index;
+mod parts;
 mod registration;
 mod report;
 mod saved_access;
 
 pub use heartbeat::{BrokerStatus, HealthSources, HeartbeatHandle, Heartbeats};
 pub use link::ControllerLink;
+pub use parts::Reports;
 pub use registration::{BrokerIdentity, OnDuplicateId, RegisterError, register};
 pub use report::{Reporter, report_outdated_metadata};

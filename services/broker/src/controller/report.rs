@@ -1,9 +1,9 @@
 //! Reports data to the controllers that their metadata does not list, and tells users what to do about it.
 
+use super::Reports;
 use super::leaderless::{LeaderlessSince, Reasons, offline_partitions, reasons_from_controllers};
 use super::saved_access;
 use crate::controller::ControllerLink;
-use crate::local::Local;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub async fn report_outdated_metadata(
 
 /// Sends reports for as long as there is something to report.
 pub struct Reporter {
-    local: Arc<Local>,
+    reports: Arc<Reports>,
     /// The metadata of another history that this broker had saved.
     lost: PreviousMetadata,
     /// The report about outdated metadata, if the controllers have not received it yet.
@@ -75,12 +75,12 @@ impl Reporter {
     /// Creates the reporter of this broker. `outdated` is a report that the controllers did not receive at
     /// the start.
     pub fn new(
-        local: Arc<Local>,
+        reports: Arc<Reports>,
         lost: PreviousMetadata,
         outdated: Option<internal::OutdatedMetadata>,
     ) -> Reporter {
         Reporter {
-            local,
+            reports,
             lost,
             outdated,
             waiting: LeaderlessSince::default(),
@@ -106,15 +106,15 @@ impl Reporter {
             tokio::select! {
                 () = tokio::time::sleep(REPORT_INTERVAL), if Instant::now() < deadline => {}
                 () = tokio::time::sleep_until(deadline) => return false,
-                () = self.local.engine.shutdown.triggered() => return false,
+                () = self.reports.engine.shutdown.triggered() => return false,
             }
         }
     }
 
     /// Sends reports until the broker stops.
     pub async fn run(mut self) {
-        let local = Arc::clone(&self.local);
-        let mut versions = local.engine.replicas.watch();
+        let reports = Arc::clone(&self.reports);
+        let mut versions = reports.engine.replicas.watch();
         loop {
             let pause = if self.report().await { REPORT_INTERVAL } else { IDLE_INTERVAL };
             let next = async {
@@ -127,7 +127,7 @@ impl Reporter {
             tokio::select! {
                 () = next => {}
                 () = tokio::time::sleep(pause) => {}
-                () = local.engine.shutdown.triggered() => return,
+                () = reports.engine.shutdown.triggered() => return,
             }
         }
     }
@@ -135,14 +135,14 @@ impl Reporter {
     /// Sends a report if there is anything to report. Returns whether there was.
     async fn report(&mut self) -> bool {
         self.update_controller_problem();
-        let set_aside = self.local.engine.replicas.logs().set_aside();
+        let set_aside = self.reports.engine.replicas.logs().set_aside();
         // The last problem ends only when the controllers no longer list the data.
         if !set_aside.is_empty() {
             self.may_be_listed = true;
             self.update_set_aside_problems(&set_aside);
         }
-        let image = self.local.engine.metadata.snapshot();
-        let access = saved_access::report(&self.local, &image, self.lost.image());
+        let image = self.reports.engine.metadata.snapshot();
+        let access = saved_access::report(&self.reports, &image, self.lost.image());
         self.is_access_unheard = access.is_some();
         let has_news = image.without_isr_count() > 0
             || self.may_be_listed
@@ -153,18 +153,18 @@ impl Reporter {
             return !self.waiting.is_empty();
         }
         let (replicas, lost, me) =
-            (Arc::clone(&self.local.engine.replicas), self.lost.clone(), self.local.config.node_id);
+            (Arc::clone(&self.reports.engine.replicas), self.lost.clone(), self.reports.config.node_id);
         let held = blocking::run(move || held_replicas(&image, &replicas, &lost, me)).await;
         let request = internal::ReportDataRequest {
             broker_id: me.get(),
-            broker_epoch: self.local.controller.epoch().map_or(-1, |epoch| epoch.get()),
+            broker_epoch: self.reports.controller.epoch().map_or(-1, |epoch| epoch.get()),
             replicas: held.unwrap_or_default(),
             set_aside: set_aside_topics(&set_aside),
             outdated: self.outdated.clone(),
             access,
             access_part: None,
         };
-        match self.local.controller.report_data(request, REPORT_TIMEOUT).await {
+        match self.reports.controller.report_data(request, REPORT_TIMEOUT).await {
             Ok(answer) => {
                 self.outdated = None;
                 self.is_access_unheard = false;
@@ -172,7 +172,7 @@ impl Reporter {
                     self.may_be_listed = false;
                     self.update_set_aside_problems(&[]);
                 }
-                self.local.engine.problems.clear(ProblemKind::WaitingPartition, "");
+                self.reports.engine.problems.clear(ProblemKind::WaitingPartition, "");
                 self.update_leaderless_problems(reasons_from_controllers(&answer.waiting));
                 self.delete(answer.delete_set_aside).await;
                 if let Some(access) = answer.access {
@@ -186,12 +186,12 @@ impl Reporter {
 
     async fn restore_access(&self, answer: &internal::AccessAnswer) {
         if let Some(saved) = self.lost.image().filter(|_| answer.send) {
-            match saved_access::send(&self.local, saved, REPORT_TIMEOUT).await {
+            match saved_access::send(&self.reports, saved, REPORT_TIMEOUT).await {
                 Ok(()) => return,
                 Err(error) => tracing::warn!(%error, "the saved access data is not restored yet"),
             }
         }
-        saved_access::explain(&self.local, answer);
+        saved_access::explain(&self.reports, answer);
     }
 
     fn refused(&self, error: &ApiError) {
@@ -200,13 +200,13 @@ impl Reporter {
             let message = "the controllers' metadata is older than this broker's logs, and partitions wait for a later leader epoch";
             let remedy =
                 "raise the feature level, which brings the recovery: thalweg cluster features upgrade";
-            self.local.engine.problems.set(ProblemKind::WaitingPartition, "", message, remedy);
+            self.reports.engine.problems.set(ProblemKind::WaitingPartition, "", message, remedy);
         }
     }
 
     async fn delete(&self, topics: Vec<bytes::Bytes>) {
         for id in topics.iter().filter_map(|id| <[u8; 16]>::try_from(&id[..]).ok()) {
-            let logs = Arc::clone(self.local.engine.replicas.logs());
+            let logs = Arc::clone(self.reports.engine.replicas.logs());
             if let Ok(Err(error)) = blocking::run(move || logs.delete_set_aside(TopicId(id))).await {
                 tracing::warn!(%error, "data that was set aside could not be deleted yet");
             }
@@ -214,8 +214,8 @@ impl Reporter {
     }
 
     fn update_controller_problem(&self) {
-        let problems = &self.local.engine.problems;
-        match self.local.engine.metadata.refusal() {
+        let problems = &self.reports.engine.problems;
+        match self.reports.engine.metadata.refusal() {
             Some(reason) => {
                 let remedy = "if all controllers were lost, found new ones with this cluster's id; see \"All controllers are lost\" in \
                               the manual";
@@ -230,7 +230,7 @@ impl Reporter {
         for one in set_aside {
             told.entry(one.partition.to_string()).or_default().push(one);
         }
-        let (problems, image) = (&self.local.engine.problems, self.local.engine.metadata.snapshot());
+        let (problems, image) = (&self.reports.engine.problems, self.reports.engine.metadata.snapshot());
         for subject in self.reported_set_aside.iter().filter(|subject| !told.contains_key(*subject)) {
             problems.clear(ProblemKind::DataSetAside, subject);
         }
@@ -253,12 +253,12 @@ impl Reporter {
     fn update_leaderless_problems(&mut self, from_controllers: Reasons) {
         if self.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= REPORT_INTERVAL) {
             self.offline =
-                offline_partitions(&self.local.engine.metadata.snapshot(), self.local.config.node_id);
+                offline_partitions(&self.reports.engine.metadata.snapshot(), self.reports.config.node_id);
             self.checked_at = Some(Instant::now());
         }
         let (mut reasons, more) = self.offline.clone();
         reasons.extend(from_controllers);
-        let problems = &self.local.engine.problems;
+        let problems = &self.reports.engine.problems;
         for over in self.waiting.update(&reasons) {
             problems.clear(ProblemKind::WaitingPartition, &over.to_string());
         }

@@ -1,7 +1,7 @@
 //! Offers the users, tokens, rules, roles and quotas of this broker's saved metadata to controllers that have
 //! lost them.
 
-use crate::local::Local;
+use super::Reports;
 use std::time::Duration;
 use thalweg_core::access::SET_ASIDE_ACCESS;
 use thalweg_core::metadata::MetadataImage;
@@ -17,18 +17,18 @@ const DATA: &str = "users, tokens, rules, roles and quotas";
 /// The report about `saved`, the metadata of another history. `None` if there is nothing to restore, or if
 /// the feature level does not allow it.
 pub fn report(
-    local: &Local,
+    reports: &Reports,
     now: &MetadataImage,
     saved: Option<&MetadataImage>,
 ) -> Option<internal::AccessReport> {
     let saved = saved.filter(|saved| now.lacks_access_of(saved));
     if saved.is_none() && now.access().restoring().is_none() {
-        local.engine.problems.clear(ProblemKind::DataSetAside, SET_ASIDE_ACCESS);
+        reports.engine.problems.clear(ProblemKind::DataSetAside, SET_ASIDE_ACCESS);
         return None;
     }
     if now.feature_level() < ACCESS_RESTORE_LEVEL {
         let message = format!("this broker has saved newer {DATA} than the controllers have");
-        set_problem(local, message, "restore them with \"thalweg cluster features upgrade\"".to_owned());
+        set_problem(reports, message, "restore them with \"thalweg cluster features upgrade\"".to_owned());
         return None;
     }
     let saved = saved.map(|saved| internal::SavedAccess {
@@ -42,7 +42,7 @@ pub fn report(
 }
 
 /// Tells users why the restore is not done.
-pub fn explain(local: &Local, answer: &internal::AccessAnswer) {
+pub fn explain(reports: &Reports, answer: &internal::AccessAnswer) {
     let restore = format!("\"thalweg cluster set-aside restore {SET_ASIDE_ACCESS}\"");
     let delete = format!("\"thalweg cluster set-aside delete {SET_ASIDE_ACCESS}\"");
     let missing: Vec<_> = answer.missing_broker_ids.iter().map(i32::to_string).collect();
@@ -64,11 +64,11 @@ pub fn explain(local: &Local, answer: &internal::AccessAnswer) {
             format!("start the missing brokers; if they are gone for good, run {restore}"),
         )
     };
-    set_problem(local, message, remedy);
+    set_problem(reports, message, remedy);
 }
 
 /// Sends the access data of `saved` to the controllers. `within` is the timeout of each part.
-pub async fn send(local: &Local, saved: &MetadataImage, within: Duration) -> Result<(), ApiError> {
+pub async fn send(reports: &Reports, saved: &MetadataImage, within: Duration) -> Result<(), ApiError> {
     let (stamp, mut parts) = (saved.access().stamp(), (0..).zip(saved.access().parts()).peekable());
     while let Some((index, changes)) = parts.next() {
         let part = internal::AccessPart {
@@ -80,16 +80,16 @@ pub async fn send(local: &Local, saved: &MetadataImage, within: Duration) -> Res
             owners_key: saved.owners_key().map(|key| key.to_vec().into()).unwrap_or_default(),
         };
         let request = internal::ReportDataRequest {
-            broker_id: local.config.node_id.get(),
-            broker_epoch: local.controller.epoch().map_or(-1, |epoch| epoch.get()),
+            broker_id: reports.config.node_id.get(),
+            broker_epoch: reports.controller.epoch().map_or(-1, |epoch| epoch.get()),
             access_part: Some(part),
             ..Default::default()
         };
-        local.controller.report_data(request, within).await?;
+        reports.controller.report_data(request, within).await?;
     }
     Ok(())
 }
 
-fn set_problem(local: &Local, message: String, remedy: String) {
-    local.engine.problems.set(ProblemKind::DataSetAside, SET_ASIDE_ACCESS, message, remedy);
+fn set_problem(reports: &Reports, message: String, remedy: String) {
+    reports.engine.problems.set(ProblemKind::DataSetAside, SET_ASIDE_ACCESS, message, remedy);
 }

@@ -2,10 +2,10 @@
 
 use super::call::can_retry;
 use super::streams::Attempt;
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::Coordinators;
-use crate::forward::LeaderRetry;
+use crate::peers::LeaderRetry;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};

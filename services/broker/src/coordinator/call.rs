@@ -3,9 +3,9 @@
 
 use super::exchange::{Answer, Failure, Outcome};
 use super::streams::Attempt;
-use crate::caller::{COORDINATOR_WAIT, Caller};
+use crate::access::{COORDINATOR_WAIT, Caller};
 use crate::coordinator::Coordinators;
-use crate::forward::LeaderRetry;
+use crate::peers::LeaderRetry;
 use crate::trace;
 use std::fmt;
 use std::time::Duration;

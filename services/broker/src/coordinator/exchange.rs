@@ -15,12 +15,12 @@ mod tests;
 
 use super::answer_budget;
 use crate::byte_budget::{ByteBudget, Charge};
-use crate::metadata::MetadataStore;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use thalweg_client::controllers::MetadataStore;
 use thalweg_client::controllers::was_not_sent;
 use thalweg_core::access::Reader;
 use thalweg_core::metadata::MetadataImage;

@@ -7,11 +7,11 @@
 //!
 //! If a leader changes during a forwarded call that has no data yet, this broker retries with new metadata.
 
-use super::failure::{Failure, can_retry, field_without_routing};
-use super::leader_retry::LeaderRetry;
 use super::route::{Route, route_by_id};
 use crate::byte_budget::Charge;
 use crate::forward::Forwarder;
+use crate::peers::LeaderRetry;
+use crate::peers::failure::{Failure, can_retry, field_without_routing};
 use crate::read;
 use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_PARTITIONS, MAX_WAIT_MS};
 use futures_util::StreamExt;

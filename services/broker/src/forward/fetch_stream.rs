@@ -4,10 +4,9 @@
 use super::relay::{Relay, Skips};
 use super::skip_notices::SkipNotices;
 use crate::forward::Forwarder;
-use crate::message_stream::MessageStream;
 use crate::read::fetch::MAX_PARTITIONS;
 use crate::read::{Format, fetch_stream, read_bound};
-use crate::stopping::Stopping;
+use crate::stream::{MessageStream, Stopping};
 use futures_util::future::Either;
 use futures_util::{FutureExt, StreamExt, stream};
 use std::sync::Arc;

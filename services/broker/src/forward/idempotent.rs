@@ -1,9 +1,9 @@
 //! Forwards the plain records of an idempotent producer to the leader of their partition.
 
 use crate::forward::Forwarder;
-use crate::metadata::topic_settings;
 use crate::produce::records::{self, Target};
 use crate::produce::request::ProduceOptions;
+use crate::produce::topic_settings;
 use thalweg_core::PartitionId;
 use thalweg_core::batch::BatchHeader;
 use thalweg_proto::v1::produce_request::Payload;

@@ -1,8 +1,8 @@
 //! This broker's own ProduceStream, as used by the forwarding ProduceStream.
 
-use super::failure::{field_without_routing, results_without_routing};
 use crate::access::Access;
 use crate::forward::Forwarder;
+use crate::peers::failure::{field_without_routing, results_without_routing};
 use crate::produce::fence::Writer;
 use crate::produce::stream as own;
 use futures_util::stream::BoxStream;

@@ -13,16 +13,12 @@
 //! call again, until the call's deadline. A write that may have been appended is sent again only if it is
 //! idempotent. Otherwise the client gets an error that says so.
 
-mod failure;
 pub mod fetch;
 pub mod fetch_stream;
 mod idempotent;
-mod leader_retry;
 mod leader_stream;
 mod local_stream;
-mod metered;
 mod parts;
-mod peers;
 mod pieces;
 pub mod produce;
 pub mod produce_stream;
@@ -36,8 +32,6 @@ pub mod transactions;
 
 pub use parts::Forwarder;
 
-pub use leader_retry::LeaderRetry;
-pub use peers::Peers;
 pub use skip_notices::skipped_records;
 
 /// How many parts of one call run at the same time.

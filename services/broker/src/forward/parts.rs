@@ -1,9 +1,9 @@
 //! [`Forwarder`]: what calls need that go to the leaders of their partitions.
 
-use super::Peers;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::local::Local;
+use crate::peers::Peers;
 use crate::produce::Writes;
 use std::sync::Arc;
 use thalweg_partition::Engine;

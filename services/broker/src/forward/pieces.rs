@@ -2,9 +2,9 @@
 
 use super::produce::send;
 use crate::forward::Forwarder;
-use crate::metadata::topic_settings;
 use crate::produce::records::{self, Target};
 use crate::produce::request::{ProduceOptions, has_no_answer};
+use crate::produce::topic_settings;
 use std::ops::Range;
 use thalweg_core::batch::HEADER_LEN;
 use thalweg_core::{ErrorCode, PartitionId, Retriable};

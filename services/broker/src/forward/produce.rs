@@ -1,14 +1,14 @@
 //! The unary Produce for partitions on any broker: forwards the records to their leaders.
 
 use super::PARTS_AT_ONCE;
-use super::failure::{Failure, can_retry, interrupted, results_without_routing, without_routing};
 use super::idempotent::{self, is_idempotent};
-use super::leader_retry::LeaderRetry;
 use super::pieces::{oversized, produce_to_one};
 use super::route::{Route, leads_all, route_by_id};
 use super::split_request::{merge, split};
 use crate::access::Access;
 use crate::forward::Forwarder;
+use crate::peers::LeaderRetry;
+use crate::peers::failure::{Failure, can_retry, interrupted, results_without_routing, without_routing};
 use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{unary, weight};

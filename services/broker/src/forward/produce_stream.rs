@@ -16,13 +16,11 @@ use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
 use crate::forward::Forwarder;
-use crate::ignored;
-use crate::message_stream::MessageStream;
 use crate::produce::fence::Writer;
-use crate::produce::request::{ProduceOptions, has_no_answer};
+use crate::produce::request::{ProduceOptions, allows_any_broker, has_no_answer};
 use crate::produce::stream_commit::too_early;
 use crate::produce::{stream as own, weight};
-use crate::stopping::Stopping;
+use crate::stream::{MessageStream, Stopping};
 use crate::trace;
 use futures_util::future::{BoxFuture, Either, FutureExt};
 use futures_util::stream::FuturesUnordered;
@@ -51,8 +49,8 @@ pub fn serve(
             () = stopping.wait() => None,
             first = inbound.next() => first,
         };
-        let any = matches!(&first, Some(Ok(request)) if is_any(request));
-        let inbound = stream::iter(first).chain(inbound).inspect(warn_once(any)).boxed();
+        let any = matches!(&first, Some(Ok(request)) if allows_any_broker(request));
+        let inbound = stream::iter(first).chain(inbound).boxed();
         if any {
             let state = Forwarding::new(forwarder, access, inbound);
             Either::Right(stream::unfold(state, |mut state| async move {
@@ -65,27 +63,6 @@ pub fn serve(
         }
     };
     opened.chain(choosing.flatten_stream()).boxed()
-}
-
-/// Logs the first field of a stream's requests that has no effect. The headers of the answer have left by then.
-fn warn_once(is_any_broker: bool) -> impl FnMut(&Result<v1::ProduceStreamRequest, Status>) {
-    let mut has_warned = false;
-    move |request| {
-        let produce =
-            request.as_ref().ok().and_then(|request| request.produce.as_ref()).filter(|_| !has_warned);
-        for warning in
-            produce.into_iter().flat_map(|produce| ignored::produce_on_stream(produce, is_any_broker))
-        {
-            has_warned = true;
-            tracing::warn!("in a request of ProduceStream, {warning}");
-        }
-    }
-}
-
-/// Whether any broker may serve the request. A commit names no routing, so the default applies.
-fn is_any(request: &v1::ProduceStreamRequest) -> bool {
-    let routing = request.produce.as_ref().and_then(|produce| v1::Routing::try_from(produce.routing).ok());
-    request.commit.is_some() || routing.is_some_and(|routing| routing != v1::Routing::LeaderOnly)
 }
 
 type Key = (String, i32);

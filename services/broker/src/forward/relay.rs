@@ -15,12 +15,12 @@
 //! topic is deleted. Otherwise the assignment follows the topic's name: if the topic is deleted and created
 //! again, reading continues at the beginning of the new topic.
 
-use super::failure::Failure;
-use super::leader_retry::LeaderRetry;
 use super::leader_stream::{Event, LeaderStream};
 use super::route::{Route, route};
 use super::skip_notices::skipped_records;
 use crate::forward::Forwarder;
+use crate::peers::LeaderRetry;
+use crate::peers::failure::Failure;
 use crate::read::credit::Credit;
 use crate::read::{decode, partition_error};
 use futures_util::StreamExt;

@@ -1,10 +1,10 @@
 //! Calls that name many partitions, each with its own result: ListOffsets and DeleteRecords.
 
 use super::PARTS_AT_ONCE;
-use super::failure::{Failure, can_retry};
-use super::leader_retry::LeaderRetry;
 use super::route::{Route, route_by_id};
 use crate::forward::Forwarder;
+use crate::peers::LeaderRetry;
+use crate::peers::failure::{Failure, can_retry};
 use crate::read::list_offsets::{self, MAX_PARTITIONS};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::{StreamExt, stream};

@@ -10,7 +10,7 @@ use super::scatter;
 use super::skip_notices::SkipNotices;
 use crate::forward::Forwarder;
 use crate::read::fetch::MAX_PARTITIONS;
-use crate::stopping::Stopping;
+use crate::stream::Stopping;
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use std::collections::{BTreeSet, HashMap};

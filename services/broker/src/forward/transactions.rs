@@ -1,10 +1,10 @@
 //! DescribeProducers and AbortTransaction for single partitions: both go to the partitions' leaders.
 
-use super::failure::Failure;
-use super::leader_retry::LeaderRetry;
 use super::route::{Route, route};
 use super::scatter::{PartitionRequest, is_forwarded, listing_limits, local_failure, scatter};
 use crate::forward::Forwarder;
+use crate::peers::LeaderRetry;
+use crate::peers::failure::Failure;
 use crate::transaction::partition::{self, MAX_PARTITIONS};
 use futures_util::future::FutureExt;
 use std::sync::Arc;

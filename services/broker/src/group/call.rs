@@ -4,8 +4,8 @@
 //! offsets, and the same caller has no later commit under way. Deletions may not be repeated: the group may
 //! have been created again, and the call was meant for the old one.
 
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::call::{ask, attempt};
 use crate::coordinator::{Repeat, Subject, unexpected_reply};
 use crate::group::Groups;

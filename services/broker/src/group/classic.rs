@@ -1,8 +1,8 @@
 //! Passes the steps of members with Kafka's classic protocol on to the coordinator.
 
 use super::{Groups, check};
+use crate::access::{COORDINATOR_WAIT, Caller};
 use crate::byte_budget::Charge;
-use crate::caller::{COORDINATOR_WAIT, Caller};
 use crate::coordinator::call::ask;
 use crate::coordinator::{Repeat, Subject, unexpected_reply};
 use thalweg_core::ErrorCode;

@@ -4,8 +4,8 @@
 //! stores the offsets as pending. They become committed offsets when the transaction's commit marker reaches
 //! the shard.
 
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::group::Groups;
 use crate::group::check;
 use crate::group::member::{CommitKind, commit};

@@ -1,8 +1,8 @@
 //! Groups for administrators: list, describe and delete.
 
 use super::{call, check};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::for_each::for_each;
 use crate::coordinator::{all_shards, answer_budget, unexpected_reply};
 use crate::group::Groups;

@@ -2,8 +2,8 @@
 //! coordinator.
 
 use super::{call, check, cursor};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::{Subject, answer_budget};
 use crate::group::Groups;
 use crate::transaction::join::{Transaction, join, join_in_shared_epoch};

@@ -15,6 +15,7 @@ mod cursor;
 pub mod in_transaction;
 pub mod list;
 pub mod member;
+mod member_streams;
 pub mod options;
 mod parts;
 pub mod poll;

@@ -4,7 +4,7 @@ use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::coordinator::Coordinators;
 use crate::forward::Forwarder;
-use crate::member_streams::MemberStreams;
+use crate::group::member_streams::MemberStreams;
 use crate::transaction::Transactions;
 use std::sync::Arc;
 use thalweg_partition::Engine;

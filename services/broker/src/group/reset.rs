@@ -2,8 +2,8 @@
 //! run.
 
 use super::{call, check};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::answer_budget;
 use crate::forward::scatter;
 use crate::group::Groups;

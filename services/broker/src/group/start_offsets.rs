@@ -3,7 +3,7 @@
 
 use super::options::Reset;
 use super::{call, check};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::forward::scatter;
 use crate::group::Groups;
 use std::collections::{BTreeMap, HashMap};

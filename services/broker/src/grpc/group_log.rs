@@ -4,9 +4,9 @@
 use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use crate::byte_budget::ByteBudget;
-use crate::message_stream::MessageStream;
 use crate::produce::Writes;
 use crate::produce::group_log;
+use crate::stream::MessageStream;
 use std::sync::Arc;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_log_service_server::{GroupLogService, GroupLogServiceServer};

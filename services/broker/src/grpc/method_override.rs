@@ -5,7 +5,7 @@
 
 use super::zero_copy_body;
 use crate::byte_budget::Charge;
-use crate::map_frames::map_frames;
+use crate::peers::map_frames::map_frames;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::future::{Either, FutureExt, Map, Ready, ready};

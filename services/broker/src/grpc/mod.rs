@@ -5,6 +5,7 @@ mod authenticated;
 mod fetch_stream;
 mod group_log;
 mod half_received;
+mod ignored;
 mod messages;
 mod method_override;
 mod paced_body;
@@ -20,8 +21,7 @@ pub mod zero_copy_body;
 
 pub use ports::{internal, public, web};
 
-use crate::access::Access;
-use crate::caller::Caller;
+use crate::access::{Access, Caller};
 use crate::operations::Operations;
 use http::{Extensions, HeaderMap};
 use std::net::IpAddr;

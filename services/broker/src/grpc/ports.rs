@@ -7,10 +7,10 @@ use super::{
     Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, transaction_marker,
 };
 use crate::access::AccessControl;
-use crate::broker::Parts;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::operations::Operations;
+use crate::parts::Parts;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
 use thalweg_http::{Front, Settings};

@@ -1,9 +1,11 @@
 //! Serves ProduceStream. It reads the requests with [`Messages`] instead of tonic's own reader.
 
-use super::Handler;
 use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
+use super::{Handler, ignored};
+use crate::access::Source;
 use crate::byte_budget::ByteBudget;
+use futures_util::StreamExt;
 use std::sync::Arc;
 
 /// The gRPC method that this module serves.
@@ -21,7 +23,12 @@ pub(super) fn wrap<S>(
             Ok(caller) => caller,
             Err(error) => return error.to_status().into_http(),
         };
-        let inbound = Box::pin(Messages::new(request.into_body(), &budget, max_message_bytes));
+        let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
+        let inbound = match caller.source {
+            Source::Client => inbound.inspect(ignored::log_once()).boxed(),
+            // The broker that forwards the stream has logged the warning.
+            Source::Server { .. } => inbound.boxed(),
+        };
         method_override::respond(handler.operations.produce_stream(caller, inbound))
     })
 }

@@ -1,8 +1,8 @@
 //! `ReplicationService`: the calls that followers and other brokers make to this broker.
 
 use super::zero_copy_body::{self, Batches, ZeroCopyMessage};
+use crate::health::problems;
 use crate::local::Local;
-use crate::problems;
 use futures_util::future::{Either, Ready, ready};
 use futures_util::{Stream, StreamExt};
 use http::{Request, Response};
@@ -76,7 +76,7 @@ impl ReplicationService for ReplicationHandler {
         _: tonic::Request<internal::DescribeProblemsRequest>,
     ) -> Result<tonic::Response<internal::DescribeProblemsResponse>, Status> {
         let problems = problems::to_proto(&self.0.engine.problems, self.0.config.node_id);
-        let security_warnings = crate::warnings::of_broker(&self.0);
+        let security_warnings = crate::health::warnings::of_broker(&self.0);
         Ok(tonic::Response::new(internal::DescribeProblemsResponse { problems, security_warnings }))
     }
 
@@ -85,7 +85,7 @@ impl ReplicationService for ReplicationHandler {
         request: tonic::Request<internal::DescribeOwnUsageRequest>,
     ) -> Result<tonic::Response<internal::DescribeOwnUsageResponse>, Status> {
         let request = request.into_inner().request.unwrap_or_default();
-        let usage = crate::usage::of_broker(Arc::clone(&self.0), request).await?;
+        let usage = crate::operations::usage::of_broker(Arc::clone(&self.0), request).await?;
         Ok(tonic::Response::new(internal::DescribeOwnUsageResponse { usage: Some(usage) }))
     }
 

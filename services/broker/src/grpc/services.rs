@@ -1,9 +1,9 @@
 //! The services of the public API. Each method finds its caller, calls an operation, and returns the answer.
 
+use super::ignored;
 use super::{Handler, address, deadline};
-use crate::ignored;
-use crate::message_stream::MessageStream;
 use crate::operations::Answer;
+use crate::stream::MessageStream;
 use crate::trace;
 use opentelemetry::trace::FutureExt;
 use std::sync::Arc;

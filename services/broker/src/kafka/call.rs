@@ -1,8 +1,7 @@
 //! [`Call`]: the operations on behalf of the caller of one request.
 
-use crate::access::{Throttle, Use};
+use crate::access::{Caller, Throttle, Use};
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::operations::{Answer, Operations};
 use crate::produce::request::MAX_TIMEOUT_MS;
 use crate::read::ahead::ReadAhead;

@@ -5,11 +5,12 @@ mod call;
 mod connection;
 mod frames;
 mod login;
+pub mod metrics;
 mod socket;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
-use crate::metrics::kafka::KafkaMetrics;
+use crate::kafka::metrics::KafkaMetrics;
 use crate::operations::Operations;
 use std::sync::Arc;
 use thalweg_core::ClusterId;

@@ -1,12 +1,12 @@
 //! Administration: sends changes to the controllers and waits until they are applied here. Answers queries
 //! from this broker's metadata.
 
-use crate::caller::Caller;
-use crate::caller::Source;
+use super::{describe, reassignments};
+use crate::access::{Caller, Source};
+use crate::forward;
 use crate::forward::Forwarder;
 use crate::local::{Local, time_left};
 use crate::read::list_offsets;
-use crate::{describe, forward, reassignments};
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_partition::errors::unknown_topic;

@@ -1,14 +1,12 @@
 //! Describes the cluster and this broker.
 
-use crate::access::{Access, filter_metadata};
-use crate::caller::Caller;
-use crate::describe;
+use super::describe;
+use crate::access::{Access, Caller, filter_metadata};
 use crate::forward::Forwarder;
+use crate::health::problems;
+use crate::health::warnings;
 use crate::local::{Local, time_left};
-use crate::message_stream::MessageStream;
-use crate::problems;
-use crate::stopping::Stopping;
-use crate::warnings;
+use crate::stream::{MessageStream, Stopping};
 use futures_util::{StreamExt, future, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,7 +78,7 @@ impl Cluster {
         caller: &Caller,
         request: v1::DescribeUsageRequest,
     ) -> Result<v1::DescribeUsageResponse, ApiError> {
-        crate::usage::of_cluster(&self.0, caller, request).await
+        super::usage::of_cluster(&self.0, caller, request).await
     }
 
     pub async fn metadata(

@@ -1,8 +1,7 @@
 //! The operations of clients that log in once for each connection, and the keys of SCRAM that they can use.
 
 use super::{Answer, Operations, checked};
-use crate::access::{Access, Shown, scram, wrong_password};
-use crate::caller::Caller;
+use crate::access::{Access, Caller, Shown, scram, wrong_password};
 use bytes::Bytes;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -71,7 +70,7 @@ impl Operations {
         user: Principal,
         passwords: Vec<(ScramMechanism, Option<SaltedPassword>)>,
     ) -> Result<Answer<v1::SetPasswordResponse>, ApiError> {
-        let changed = self.groups.engine.clock.now();
+        let changed = self.local.engine.clock.now();
         let change = |(mechanism, password): (_, Option<SaltedPassword>)| {
             let keys = password.map(|one| scram::of_salted(mechanism, one.iterations, &one.salt, &one.hash));
             ScramChange { principal: user.clone(), mechanism, keys, changed }

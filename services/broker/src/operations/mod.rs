@@ -8,21 +8,24 @@
 mod admin;
 mod cluster;
 mod connections;
+mod describe;
 mod login;
+mod reassignments;
 mod records;
 mod shared_epoch;
 mod stored;
 mod streams;
 mod table;
 mod transactions;
+pub mod usage;
 mod users;
 
-pub use cluster::describe_this_broker;
-
-use crate::access::{AccessControl, AnyRequest, CheckedRequest, FilteredAnswer, Passwords};
+use crate::access::{AccessControl, AnyRequest, Caller, CheckedRequest, FilteredAnswer, Passwords};
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
+use crate::forward::Forwarder;
 use crate::group::{Groups, classic, options};
+use crate::local::Local;
+use crate::transaction::Transactions;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
@@ -33,6 +36,7 @@ use tokio::time::Instant;
 
 /// The operations of one broker.
 pub struct Operations {
+    local: Arc<Local>,
     admin: admin::Admin,
     cluster: cluster::Cluster,
     groups: Arc<Groups>,
@@ -63,18 +67,24 @@ impl<T: FilteredAnswer> From<(T, Charge)> for Answer<T> {
 }
 
 impl Operations {
-    /// The operations on `groups` and on the parts that it is built from.
-    pub fn new(groups: Arc<Groups>, access: Arc<AccessControl>) -> Operations {
-        let (local, forwarder) = (|| Arc::clone(&groups.forwarder.local), || Arc::clone(&groups.forwarder));
+    /// The operations on these parts of a broker.
+    pub fn new(
+        local: &Arc<Local>,
+        forwarder: &Arc<Forwarder>,
+        transactions: &Arc<Transactions>,
+        groups: Arc<Groups>,
+        access: Arc<AccessControl>,
+    ) -> Operations {
         Operations {
-            admin: admin::Admin { local: local(), forwarder: forwarder() },
-            cluster: cluster::Cluster(forwarder()),
-            records: records::Records(forwarder()),
+            local: Arc::clone(local),
+            admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
+            cluster: cluster::Cluster(Arc::clone(forwarder)),
+            records: records::Records(Arc::clone(forwarder)),
             transactions: transactions::TransactionCalls {
-                transactions: Arc::clone(&groups.transactions),
-                forwarder: forwarder(),
+                transactions: Arc::clone(transactions),
+                forwarder: Arc::clone(forwarder),
             },
-            users: users::Users { local: local(), access, passwords: Passwords::default() },
+            users: users::Users { local: Arc::clone(local), access, passwords: Passwords::default() },
             groups,
         }
     }
@@ -86,7 +96,7 @@ impl Operations {
 
     /// How this broker traces calls.
     pub fn tracing(&self) -> &Tracing {
-        self.groups.engine.replicas.tracing()
+        self.local.engine.replicas.tracing()
     }
 
     /// Exchanges a password for a token. The caller needs no credential.
@@ -136,7 +146,7 @@ impl Operations {
 
     /// Counts an encoded answer against the memory for answers, until the charge is dropped.
     pub fn charge_answer(&self, bytes: usize) -> Charge {
-        self.groups.answers.charge(bytes)
+        self.local.answers.charge(bytes)
     }
 
     /// The topics of a subscription that the caller may read and that do not exist.

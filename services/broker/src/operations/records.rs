@@ -1,14 +1,15 @@
 //! Writes and reads records. A client's call goes to the leaders of its partitions. Another broker's call is
 //! served here.
 
+use crate::access::{Caller, Source};
 use crate::byte_budget::Charge;
-use crate::caller::{Caller, Source};
 use crate::forward::{self, Forwarder};
 use crate::local::time_left;
 use crate::produce::fence::Writer;
 use crate::produce::request::DEFAULT_TIMEOUT;
 use crate::transaction::init_producer::init_producer;
-use crate::{produce, producer_ids, read};
+use crate::transaction::producer_ids;
+use crate::{produce, read};
 use std::sync::Arc;
 use thalweg_proto::{ApiError, v1};
 

@@ -1,8 +1,8 @@
 //! The operations of producers that may have several transactions in one epoch (ADR 43).
 
 use super::{Answer, Operations, checked};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::group::in_transaction::add_in_shared_epoch;
 use crate::produce::shared_epoch;
 use crate::transaction::end_in_epoch;
@@ -16,7 +16,7 @@ use thalweg_proto::{ApiError, v1};
 impl Operations {
     /// Whether the cluster's feature level allows these operations.
     pub fn has_shared_epochs(&self) -> bool {
-        self.groups.engine.metadata.image().feature_level() >= SECURE_KAFKA_LEVEL
+        self.local.engine.metadata.image().feature_level() >= SECURE_KAFKA_LEVEL
     }
 
     /// Adds partitions to the transaction of a transactional id, producer id and epoch: all or none. Returns for each
@@ -63,7 +63,7 @@ impl Operations {
         caller: &Caller,
         request: v1::EndTransactionRequest,
     ) -> Result<Answer<v1::EndTransactionResponse>, ApiError> {
-        let work = |request| end_in_epoch(&self.groups.transactions, caller, request);
+        let work = |request| end_in_epoch(&self.transactions.transactions, caller, request);
         checked(caller, "end_transaction", request, work).await
     }
 }

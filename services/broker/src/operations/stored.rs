@@ -1,9 +1,9 @@
 //! The operations on batches as they are stored, for clients that call the leader of each partition themselves.
 
 use super::Operations;
-use crate::acks::{timed_out, wait_for_acks};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
+use crate::local::acks::{timed_out, wait_for_acks};
 use crate::produce::batch;
 use crate::read::ahead::ReadAhead;
 use crate::read::stored;
@@ -45,7 +45,7 @@ impl Operations {
             biased;
             () = wait_for_acks(&write, Acks::All) => timed_out,
             () = tokio::time::sleep_until(until) => timed_out,
-            () = self.groups.engine.answers_due() => errors::shutting_down,
+            () = self.local.engine.answers_due() => errors::shutting_down,
         };
         match write.progress(Acks::All) {
             Progress::Done => Ok(()),
@@ -79,7 +79,7 @@ impl Operations {
         epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ApiError> {
         caller.access.check(Operation::Describe, Resource::topic(topic))?;
-        let engine = &self.groups.engine;
+        let engine = &self.local.engine;
         let found = engine.led_here(topic, partition)?;
         let own = found.role().leader_epoch;
         check_epoch(current, own)?;
@@ -99,7 +99,7 @@ impl Operations {
         caller: &Caller,
     ) -> Result<Vec<(DirState, Vec<(TopicPartition, u64)>)>, ApiError> {
         caller.access.check(Operation::Describe, Resource::CLUSTER)?;
-        let manager = Arc::clone(self.groups.engine.replicas.logs());
+        let manager = Arc::clone(self.local.engine.replicas.logs());
         let access = caller.access.clone();
         let describe = move || {
             let mut logs = manager.logs();

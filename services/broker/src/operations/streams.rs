@@ -1,11 +1,10 @@
 //! The operations that answer with a stream. If they also read a stream, they check each of its messages.
 
 use super::Operations;
-use crate::access::{CheckedRequest, check_assignments, check_member};
-use crate::caller::{Caller, Source};
+use crate::access::{Caller, CheckedRequest, Source, check_assignments, check_member};
 use crate::group::subscribe;
-use crate::message_stream::MessageStream;
 use crate::produce::fence::Writer;
+use crate::stream::MessageStream;
 use crate::{forward, produce, read};
 use futures_util::StreamExt;
 use std::sync::Arc;

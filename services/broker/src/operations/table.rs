@@ -6,7 +6,7 @@ use super::records::Records;
 use super::transactions::TransactionCalls;
 use super::users::Users;
 use super::{Answer, Operations, checked};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::group::{in_transaction, list, member, poll, reset};
 use thalweg_proto::{ApiError, v1};
 

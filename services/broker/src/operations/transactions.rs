@@ -1,7 +1,7 @@
 //! Ends and describes transactions. The leaders of partitions serve some of these calls for other brokers too.
 
+use crate::access::{Caller, Source};
 use crate::byte_budget::Charge;
-use crate::caller::{Caller, Source};
 use crate::forward::{self, Forwarder};
 use crate::produce::request::DEFAULT_TIMEOUT;
 use crate::transaction::{self, Transactions, list, partition, resolve};

@@ -1,8 +1,7 @@
 //! Tokens, users, access rules, roles and quotas. Changes go to the controllers, and are
 //! answered when this broker has applied them.
 
-use crate::access::{Access, AccessControl, Passwords, SecretHash};
-use crate::caller::Caller;
+use crate::access::{Access, AccessControl, Caller, Passwords, SecretHash};
 use crate::local::{Local, time_left};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -8,8 +8,7 @@
 //! producer epoch. There is one exception: if the partition's producer epochs were used up, the new holder
 //! writes with another producer id, and the log does not fence the former one.
 
-use crate::access::Access;
-use crate::caller::{Caller, Source};
+use crate::access::{Access, Caller, Source};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use thalweg_client::controllers::MetadataStore;

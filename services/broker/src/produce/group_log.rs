@@ -10,10 +10,9 @@
 
 use super::fence::Writer;
 use super::{AppendedRequest, Appender, FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
-use crate::acks::timed_out;
-use crate::message_stream::MessageStream;
+use crate::local::acks::timed_out;
 use crate::produce::Writes;
-use crate::stopping::Stopping;
+use crate::stream::{MessageStream, Stopping};
 use futures_util::{StreamExt, stream};
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};

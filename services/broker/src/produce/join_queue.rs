@@ -11,7 +11,7 @@
 //! Requests for other partitions do not wait.
 
 use super::weight;
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::produce::Writes;
 use crate::transaction::join::{EarlyMarkers, Transaction, explain, join};
 use crate::transaction::join_span::JoinSpan;

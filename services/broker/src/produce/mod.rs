@@ -16,7 +16,6 @@ pub mod unary;
 
 pub use parts::Writes;
 
-use crate::metadata::topic_settings;
 use crate::transaction::join::Transaction;
 use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
 use fence::Writer;
@@ -26,9 +25,11 @@ use records::{Encoded, Target};
 use request::{Acks, ProduceOptions};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_client::controllers::MetadataStore;
 use thalweg_core::{ErrorCode, Moment, Offset, PartitionId, Timestamp};
 use thalweg_partition::append::{BatchToAppend, Progress, SharedEpochRules, Write, append_batch};
 use thalweg_partition::replicas::Partition;
+use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::trace::AppendSpan;
 use thalweg_partition::transaction::must_join;
 use thalweg_proto::{ApiError, v1};
@@ -380,6 +381,11 @@ fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
         }),
         error: None,
     }
+}
+
+/// The settings that a topic's batches are checked against; `None` if the topic does not exist.
+pub fn topic_settings(metadata: &MetadataStore, topic: &str) -> Option<TopicSettings> {
+    metadata.image().topic(topic).map(|topic| TopicSettings::from(&*topic.config))
 }
 
 #[cfg(test)]

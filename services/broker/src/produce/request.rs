@@ -107,6 +107,12 @@ pub fn has_no_answer(request: &v1::ProduceRequest) -> bool {
     request.acks == v1::Acks::None as i32 && request.transactional_id.is_empty()
 }
 
+/// Whether any broker may serve a request of a stream. A commit names no routing, so the default applies.
+pub fn allows_any_broker(request: &v1::ProduceStreamRequest) -> bool {
+    let routing = request.produce.as_ref().and_then(|produce| v1::Routing::try_from(produce.routing).ok());
+    request.commit.is_some() || routing.is_some_and(|routing| routing != v1::Routing::LeaderOnly)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 use super::fence::{Writer, refuse_internal};
 use super::request::Acks;
 use super::{Appender, Writes, is_unconfirmed};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::transaction::join::{Transaction, join_in_shared_epoch, write_markers};
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};

@@ -5,8 +5,7 @@
 //! coordinator then sends no markers: each one is replicated together with the first records of the next
 //! transaction.
 
-use crate::access::{Access, CheckedRequest};
-use crate::caller::Caller;
+use crate::access::{Access, Caller, CheckedRequest};
 use crate::produce::Writes;
 use crate::transaction::{self, join::Transaction};
 use futures_util::FutureExt;

@@ -7,7 +7,7 @@ use super::confirm_leader::confirm_leader;
 use super::reader::{PartitionRead, Reader};
 use super::{Amount, Format, ReadOptions, SETTLE_TIMEOUT, read_bound};
 use crate::local::Local;
-use crate::stopping::Stopping;
+use crate::stream::Stopping;
 use futures_util::{Stream, stream};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

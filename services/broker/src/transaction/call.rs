@@ -5,8 +5,8 @@
 //! not be repeated, because the producer may have begun its next transaction.
 
 use super::{check, shards};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::call::ask;
 use crate::coordinator::{Repeat, Subject, unexpected_reply};
 use crate::transaction::Transactions;

@@ -1,7 +1,7 @@
 //! InitProducer with a transactional id.
 
 use super::{call, check, shards};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::transaction::Transactions;
 use thalweg_core::ProducerId;
 use thalweg_proto::internal::v1 as internal;

@@ -2,7 +2,7 @@
 
 use super::markers::MARKERS_A_TURN;
 use super::{call, check, markers, shards};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::transaction::Transactions;
 use std::collections::BTreeMap;
 use thalweg_core::group::OFFSETS_TOPIC;

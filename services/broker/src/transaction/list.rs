@@ -1,8 +1,8 @@
 //! Transactional ids for administrators: list and describe.
 
 use super::{call, check, shards};
+use crate::access::Caller;
 use crate::byte_budget::Charge;
-use crate::caller::Caller;
 use crate::coordinator::for_each::for_each;
 use crate::coordinator::{all_shards, unexpected_reply};
 use crate::transaction::Transactions;

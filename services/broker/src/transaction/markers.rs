@@ -11,8 +11,8 @@
 //! transactions.
 
 use super::{call, check};
-use crate::acks::{timed_out, wait_for_acks};
-use crate::caller::Caller;
+use crate::access::Caller;
+use crate::local::acks::{timed_out, wait_for_acks};
 use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;

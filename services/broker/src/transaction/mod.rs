@@ -21,6 +21,7 @@ mod open;
 pub mod outcomes;
 pub mod partition;
 mod parts;
+pub mod producer_ids;
 pub mod producers;
 pub mod resolve;
 mod shards;

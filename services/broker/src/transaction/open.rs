@@ -3,7 +3,7 @@
 //! in its groups.
 
 use super::{call, check, partition, shards};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::coordinator::unexpected_reply;
 use crate::transaction::Transactions;
 use futures_util::future::join_all;

@@ -13,7 +13,7 @@
 use super::check;
 use super::join::{Transaction, join};
 use super::open::{self, MAX_ASKED, Open};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};

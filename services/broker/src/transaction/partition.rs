@@ -2,7 +2,7 @@
 //! remembers, and the abort of a transaction that hangs in one partition.
 
 use super::check;
-use crate::acks::{timed_out, wait_for_acks};
+use crate::local::acks::{timed_out, wait_for_acks};
 use crate::read::check_routing;
 use crate::transaction::Transactions;
 use std::sync::Arc;

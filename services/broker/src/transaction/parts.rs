@@ -6,9 +6,9 @@ use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::coordinator::Coordinators;
-use crate::forward::Peers;
 use crate::local::Local;
-use crate::producer_ids::ProducerIds;
+use crate::peers::Peers;
+use crate::transaction::producer_ids::ProducerIds;
 use std::sync::Arc;
 use thalweg_partition::Engine;
 

@@ -1,7 +1,7 @@
 //! ResolveTransaction: an operator decides about a transaction whose outcome no coordinator knows.
 
 use super::{check, open, outcomes, shards};
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::transaction::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,6 +16,7 @@ mod gate;
 mod group;
 mod group_log;
 mod harness;
+mod layers;
 mod lifecycle;
 mod membership;
 mod produce;

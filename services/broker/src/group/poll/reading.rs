@@ -1,9 +1,8 @@
 //! How a poll waits for data and reads it.
 
 use super::{PollLimits, Polling, ReadResult, partition_error};
+use crate::access::{COORDINATOR_WAIT, Caller};
 use crate::byte_budget::Charge;
-use crate::caller::COORDINATOR_WAIT;
-use crate::caller::Caller;
 use crate::forward::{self, skipped_records};
 use crate::group::Groups;
 use crate::group::check;

@@ -10,7 +10,7 @@ use super::CheckedStart;
 use super::commits::CommitQueue;
 use super::partitions::MemberPartitions;
 use super::progress::Progress;
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::forward::relay::{Relay, Skips};
 use crate::group::Groups;
 use crate::group::options::Options;

@@ -17,10 +17,9 @@ mod partitions;
 mod progress;
 
 use super::options::Options;
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::group::Groups;
-use crate::message_stream::MessageStream;
-use crate::stopping::Stopping;
+use crate::stream::{MessageStream, Stopping};
 use futures_util::StreamExt;
 use member::StreamMember;
 use std::sync::Arc;

@@ -1,14 +1,18 @@
 //! [`Local`]: what is needed to answer from this broker's own partitions and metadata.
 
+pub mod acks;
+pub mod flush_times;
+
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerLink;
-use crate::warnings::OtherCertificates;
+use arc_swap::ArcSwap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
+use thalweg_runtime::tls::Expiry;
 use tokio::time::Instant;
 
 /// How long to wait until this broker's metadata has the version that the controllers reported.
@@ -26,8 +30,8 @@ pub struct Local {
     pub answers: Arc<ByteBudget>,
     /// The memory of writes that wait for their acknowledgement.
     pub in_flight: Arc<ByteBudget>,
-    /// When the certificates of controllers and coordinators end.
-    pub other_certificates: OtherCertificates,
+    /// The expiry times of the certificates of controllers and coordinators. Other brokers report their own.
+    pub other_certificates: ArcSwap<Vec<Expiry>>,
 }
 
 impl Local {

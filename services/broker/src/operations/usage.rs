@@ -1,9 +1,9 @@
 //! DescribeUsage: the sizes and the traffic of topics, from all brokers.
 
-use crate::caller::Caller;
+use super::cluster::describe_this_broker;
+use crate::access::Caller;
 use crate::forward::Forwarder;
 use crate::local::Local;
-use crate::operations::describe_this_broker;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;

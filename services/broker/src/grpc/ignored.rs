@@ -1,11 +1,12 @@
 //! Warnings about fields that have no effect without another field. Released versions accept such requests, so
 //! they are not refused. The answer has one header `thalweg-warning` for each sentence.
 
-use crate::caller::Caller;
+use crate::access::Caller;
 use crate::operations::Operations;
+use crate::produce::request::allows_any_broker;
 use thalweg_proto::error::WARNING_HEADER;
 use thalweg_proto::v1;
-use tonic::Response;
+use tonic::{Response, Status};
 
 /// The most missing topics that are named.
 const MAX_NAMED: usize = 10;
@@ -33,11 +34,26 @@ pub fn produce(request: &v1::ProduceRequest) -> Warnings {
 }
 
 /// `is_any_broker` is the routing of the stream, which its first request has chosen.
-pub fn produce_on_stream(request: &v1::ProduceRequest, is_any_broker: bool) -> Warnings {
+fn produce_on_stream(request: &v1::ProduceRequest, is_any_broker: bool) -> Warnings {
     let other = if is_any_broker { v1::Routing::LeaderOnly } else { v1::Routing::AnyBroker };
     let mut warnings = produce(request);
     warnings.extend(ignored([(request.routing() == other, "routing", "after the first request")]));
     warnings
+}
+
+/// Logs the first field without effect in the requests of a ProduceStream. The headers of the answer are
+/// sent by then.
+pub fn log_once() -> impl FnMut(&Result<v1::ProduceStreamRequest, Status>) {
+    let (mut first_routing, mut has_warned) = (None, false);
+    move |request| {
+        let Ok(request) = request else { return };
+        let is_any_broker = *first_routing.get_or_insert_with(|| allows_any_broker(request));
+        let Some(produce) = request.produce.as_ref().filter(|_| !has_warned) else { return };
+        for warning in produce_on_stream(produce, is_any_broker) {
+            has_warned = true;
+            tracing::warn!("in a request of ProduceStream, {warning}");
+        }
+    }
 }
 
 pub fn init_producer(request: &v1::InitProducerRequest) -> Warnings {

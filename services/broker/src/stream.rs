@@ -1,13 +1,19 @@
-//! A view of the shutdown that a stream can check for each message. Only the first check allocates memory.
+//! The types that all streaming calls use.
 
 use futures_util::FutureExt;
+use futures_util::stream::BoxStream;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use thalweg_partition::Engine;
 use thalweg_runtime::Shutdown;
+use tonic::Status;
 
-/// One stream's view of the broker's shutdown.
+/// One direction of a streaming call, wherever its messages come from.
+pub type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
+
+/// One stream's view of the broker's shutdown. The stream can check it for each message: only the first
+/// check allocates memory.
 pub struct Stopping {
     triggered: Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
     done: bool,

@@ -3,13 +3,14 @@
 use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
-use crate::controller::ControllerLink;
+use crate::controller::{ControllerLink, Reports};
 use crate::coordinator::{CoordinatorStreams, Coordinators};
-use crate::flush_times::FlushTimes;
-use crate::forward::{Forwarder, Peers};
+use crate::forward::Forwarder;
 use crate::group::Groups;
 use crate::local::Local;
+use crate::local::flush_times::FlushTimes;
 use crate::operations::Operations;
+use crate::peers::Peers;
 use crate::produce::Writes;
 use crate::transaction::Transactions;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub struct Parts {
     pub engine: Arc<Engine>,
     /// This broker's partitions and metadata.
     pub local: Arc<Local>,
+    /// The reports to the controllers.
+    pub reports: Arc<Reports>,
     /// Who may do what.
     pub access: Arc<AccessControl>,
     /// The transactions.
@@ -89,6 +92,11 @@ impl Parts {
             shutdown,
         });
 
+        let reports = Arc::new(Reports {
+            config: Arc::clone(&config),
+            engine: Arc::clone(&engine),
+            controller: Arc::clone(&controller),
+        });
         let local = Arc::new(Local {
             config: Arc::clone(&config),
             engine: Arc::clone(&engine),
@@ -134,17 +142,19 @@ impl Parts {
             answers,
             coordinators,
             transactions: Arc::clone(&transactions),
-            forwarder,
+            forwarder: Arc::clone(&forwarder),
             member_streams: Default::default(),
         });
+        let operations = Operations::new(&local, &forwarder, &transactions, groups, Arc::clone(&access));
         Arc::new(Parts {
-            operations: Arc::new(Operations::new(groups, Arc::clone(&access))),
+            operations: Arc::new(operations),
             half_received: ByteBudget::new(config.limits.half_received_bytes),
             half_received_internal: ByteBudget::new(config.limits.half_received_bytes),
             cleaners: (0..config.cleaner.threads).map(|_| Arc::default()).collect(),
             config,
             engine,
             local,
+            reports,
             access,
             transactions,
             writes,

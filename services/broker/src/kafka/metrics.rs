@@ -6,9 +6,9 @@ use std::time::Duration;
 use thalweg_kafka::APIS;
 use thalweg_runtime::observe::{Family, Histogram, Samples, Source};
 
-pub(super) static CONNECTIONS: Family =
+pub(crate) static CONNECTIONS: Family =
     Family::gauge("thalweg_kafka_connections", "Connections with Kafka's protocol that are open.", &[]);
-pub(super) static DURATION: Family = Family::histogram(
+pub(crate) static DURATION: Family = Family::histogram(
     "thalweg_kafka_request_duration_seconds",
     "How long requests with Kafka's protocol took, from their first bytes until the response was ready. Fetch includes its wait for records, and JoinGroup its wait for other members.",
     &["api"],

@@ -2,7 +2,7 @@
 //! their memory budget.
 
 use crate::byte_budget::ByteBudget;
-use crate::map_frames::map_frames;
+use crate::peers::map_frames::map_frames;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};

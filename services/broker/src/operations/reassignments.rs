@@ -1,6 +1,6 @@
 //! Reassignments in progress. The metadata lists them, and the partitions' leaders report the progress.
 
-use crate::describe::MAX_NAMES;
+use super::describe::MAX_NAMES;
 use crate::forward::Forwarder;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};

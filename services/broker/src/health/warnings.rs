@@ -2,11 +2,9 @@
 //! that do not answer.
 
 use crate::local::Local;
-use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use thalweg_runtime::tls::Expiry;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -14,10 +12,6 @@ use tokio::time::{sleep, timeout};
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Time limit for one look.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// When the certificates of controllers and coordinators end. Other brokers report their own.
-#[derive(Debug, Default)]
-pub struct OtherCertificates(ArcSwap<Vec<Expiry>>);
 
 /// The warnings of this broker, one sentence each.
 pub fn of_broker(local: &Local) -> Vec<String> {
@@ -34,7 +28,7 @@ pub fn of_broker(local: &Local) -> Vec<String> {
 
 /// The warnings about the certificates of controllers and coordinators.
 pub fn of_other_servers(local: &Local) -> Vec<String> {
-    local.other_certificates.0.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
+    local.other_certificates.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
 }
 
 /// Connects to each controller and coordinator from time to time, to see its present certificate.
@@ -61,7 +55,7 @@ pub async fn watch_certificates(local: Arc<Local>) {
                 seen.ok()?.ok()?
             };
             let seen = join_all(servers.into_iter().map(look)).await.into_iter().flatten().collect();
-            local.other_certificates.0.store(Arc::new(seen));
+            local.other_certificates.store(Arc::new(seen));
             sleep(CHECK_INTERVAL).await;
         }
     };

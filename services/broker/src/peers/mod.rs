@@ -1,12 +1,19 @@
 //! Calls to other brokers, with a limit on how many run at the same time.
 
-use super::failure::Failure;
-use super::metered::MeteredChannel;
+pub mod failure;
+mod leader_retry;
+pub mod map_frames;
+mod metered;
+
+pub use leader_retry::LeaderRetry;
+pub use metered::MeteredChannel;
+
 use crate::byte_budget::ByteBudget;
-use crate::metadata::MetadataStore;
+use failure::Failure;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_client::controllers::MetadataStore;
 use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_partition::connections::{Connections, Purpose};
 use thalweg_proto::ApiError;

@@ -1,11 +1,11 @@
 //! The metrics of a broker. They are read from its partitions at each scrape.
 
 mod compaction;
-pub(crate) mod kafka;
 mod transactions;
 
-use crate::broker::Parts;
 use crate::byte_budget::ByteBudget;
+use crate::kafka;
+use crate::parts::Parts;
 use compaction::Compacted;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -191,8 +191,8 @@ pub static FAMILIES: [&Family; 43] = [
     &RECOVERED,
     &REFUSED_CREDENTIALS,
     &DENIED,
-    &kafka::CONNECTIONS,
-    &kafka::DURATION,
+    &kafka::metrics::CONNECTIONS,
+    &kafka::metrics::DURATION,
 ];
 
 /// Reports the metrics of one broker for as long as the broker exists.

@@ -1,0 +1,6 @@
+//! The problems and warnings that this broker reports in `cluster health`.
+
+pub mod clock_check;
+pub mod problems;
+pub mod unreachable_brokers;
+pub mod warnings;
