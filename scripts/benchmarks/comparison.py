@@ -30,7 +30,7 @@ def take_turn(settings: Settings, cluster: servers.Cluster, case: str) -> tuple[
 def compare(settings: Settings, case: str, rounds: int, *sides: servers.Cluster) -> list[str | float]:
     """Returns a row with the median of each side, and the median ratio of the second side to the first."""
     for side in sides:
-        records.prepare(settings, side, CASES[case])
+        records.prepare(settings, side, case)
     figures: tuple[list[float], list[float]] = [], []
     for number in range(settings.size(rounds, 2)):
         for index in (0, 1) if number % 2 == 0 else (1, 0):

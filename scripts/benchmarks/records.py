@@ -1,33 +1,27 @@
 """The throughput and latency of writing and reading records."""
 
+import tomllib
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from pathlib import Path
 
 import servers
 
 from .common import Settings, Table
 
-CACHED = "--config write.caching=true"
-# A buffer of 4 MiB holds five batches in flight, and fits into the processor's caches.
-PRODUCE = "produce --buffer-memory 4MiB"
-# The arguments of `thalweg bench` for each case. All writes have acks=all.
-CASES = {
-    "produce 1 KiB, cached": f"{PRODUCE} {CACHED}",
-    "produce 100 B, cached": f"{PRODUCE} --record-size 100 {CACHED}",
-    "produce 1 KiB, fsync": PRODUCE,
-    "64 appends of 4 KiB in flight, fsync": "latency --acks all --in-flight 64 --record-size 4096",
-    "one at a time, 1,000/s, cached": f"latency --acks all {CACHED}",
-    "one at a time, 1,000/s, fsync": "latency --acks all",
-    "fetch 1 KiB from the page cache": "fetch --topic filled",
-    "unary calls of 100 B, 64 callers, cached": f"unary --acks all --record-size 100 {CACHED}",
-}
+CASES_FILE = Path(__file__).resolve().parents[2] / "src/cli/src/commands/bench/suite/cases.toml"
+STANDARD = tomllib.loads(CASES_FILE.read_text()).values()
+# The number of records that each case for readers needs.
+STORED = {case["name"]: case["stored_records"] for case in STANDARD if "stored_records" in case}
+# The arguments of `thalweg bench` for each case.
+CASES = {case["name"]: case["arguments"] + (" --topic filled" if case["name"] in STORED else "") for case in STANDARD}
 
 
-def prepare(settings: Settings, cluster: servers.Cluster, arguments: str) -> None:
+def prepare(settings: Settings, cluster: servers.Cluster, case: str) -> None:
     """Fills the topic that a case reads, if it reads one."""
-    if "--topic filled" in arguments:
+    if case in STORED:
         cluster.run("topic create filled --partitions 1 --replication-factor 1")
-        cluster.run(f"bench produce --topic filled --records {settings.size(1_000_000, 1_000)}")
+        cluster.run(f"bench produce --topic filled --records {settings.size(STORED[case], 1_000)}")
 
 
 def measure(
@@ -38,7 +32,7 @@ def measure(
     # The first run is a warm-up: on some virtual machines, the first write to a page of memory is slow.
     for number, case in enumerate([cases[0], *cases]):
         with start() as cluster:
-            prepare(settings, cluster, CASES[case])
+            prepare(settings, cluster, case)
             report = cluster.json(f"bench {CASES[case]} {flags} --seconds {settings.seconds}")
         if number == 0:
             continue

@@ -1,6 +1,7 @@
 //! `bench suite`: runs the measurements of produce, fetch and latency, and compares them with the limits of the
 //! machine.
 
+mod cases;
 mod replicated;
 pub mod transactions;
 
@@ -8,21 +9,13 @@ use super::limits::{self, Limits};
 use super::report::{Percentiles, Report};
 use super::{BenchTopic, fetch, latency, produce, unary};
 use crate::args::bench::{Common, FetchBench, LatencyBench, ProduceBench, SuiteBench, UnaryBench};
-use crate::args::records::IsolationArg;
 use crate::connect::connect;
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
 use crate::output::{print_json, print_line};
+use cases::{Case, Cases};
 use serde_json::{Value, json};
 use thalweg_client::{Acks, Client};
-use thalweg_core::compression::Compression;
-
-/// Number of 1 KiB records that the fetch benchmark reads from page cache: 1 GB.
-const FETCH_RECORDS: u64 = 1_000_000;
-
-/// Buffer size of the suite's producers, in bytes: enough for five batches in flight, and small enough for
-/// the processor's caches.
-const BUFFER_MEMORY: usize = 4 << 20;
 
 struct Suite<'a> {
     global: &'a Global,
@@ -57,8 +50,8 @@ pub async fn run(global: &Global, args: &SuiteBench) -> Result<(), CliError> {
         print_line(&limits.text())?;
     }
     match args.replication_factor {
-        1 => suite.run(&limits).await?,
-        _ => suite.run_replicated(&limits).await?,
+        1 => suite.run(&Cases::standard(), &limits).await?,
+        _ => suite.run_replicated(&Cases::standard(), &limits).await?,
     }
     if global.output == OutputFormat::Json {
         print_json(&json!({"limits": limits.json(), "cases": suite.results}))?;
@@ -67,22 +60,20 @@ pub async fn run(global: &Global, args: &SuiteBench) -> Result<(), CliError> {
 }
 
 impl Suite<'_> {
-    async fn run(&mut self, limits: &Limits) -> Result<(), CliError> {
+    async fn run(&mut self, cases: &Cases, limits: &Limits) -> Result<(), CliError> {
         let loopback_mb = limits.loopback_gb * 1_000.0;
         // Do not count the first run: on some machines, writing to new pages takes ten times as long.
-        self.produce("warm-up", self.common(1024, true), Acks::Leader).await?;
+        self.produce("warm-up", &cases.produce_cached, Acks::Leader).await?;
         let cached =
-            self.produce("produce 1 KiB, acks=1, cached", self.common(1024, true), Acks::Leader).await?;
+            self.produce("produce 1 KiB, acks=1, cached", &cases.produce_cached, Acks::Leader).await?;
         self.ratio("loopback TCP", cached.mb_per_second() / loopback_mb, 0.20)?;
-        let small =
-            self.produce("produce 100 B, acks=1, cached", self.common(100, true), Acks::Leader).await?;
+        let small = self.produce("produce 100 B, acks=1, cached", &cases.produce_small, Acks::Leader).await?;
         self.ratio("3 M records/s", small.records_per_second() / 3e6, 1.0)?;
-        let synced =
-            self.produce("produce 1 KiB, acks=all, fsync", self.common(1024, false), Acks::All).await?;
+        let synced = self.produce("produce 1 KiB, acks=all, fsync", &cases.produce_synced, Acks::All).await?;
         self.ratio("cached produce", synced.mb_per_second() / cached.mb_per_second(), 0.5)?;
 
         let grouped = self
-            .latency("64 appends of 4 KiB in flight, acks=all, fsync", 4096, false, Acks::All, 64)
+            .latency("64 appends of 4 KiB in flight, acks=all, fsync", &cases.in_flight, Acks::All)
             .await?;
         let ratio = grouped.records_per_second() / limits.grouped_appends;
         self.ratio("bare grouped write+fdatasync", ratio, 0.6)?;
@@ -90,16 +81,17 @@ impl Suite<'_> {
         self.at_most("p50 to fdatasync's p50", p50(grouped.latency) / limits.fdatasync_p50_us, 3.0)?;
 
         let single = self
-            .latency("1,000/s of 1 KiB, one at a time, acks=1, cached", 1024, true, Acks::Leader, 1)
+            .latency("1,000/s of 1 KiB, one at a time, acks=1, cached", &cases.single_cached, Acks::Leader)
             .await?;
         self.at_most("p50 us", p50(single.latency), 120.0)?;
         self.at_most("p99 us", single.latency.map_or(0.0, |l| l.p99), 400.0)?;
         self.at_most("p99 us to a waiting reader", single.end_to_end.map_or(0.0, |l| l.p99), 1000.0)?;
 
-        let fetched = self.fetch().await?;
+        let fetched = self.fetch(&cases.fetch).await?;
         self.ratio("loopback TCP", fetched.mb_per_second() / loopback_mb, 0.35)?;
 
-        let args = UnaryBench { common: self.common(100, true), acks: Acks::Leader, callers: 64 };
+        let case = &cases.unary.arguments;
+        let args = UnaryBench { common: self.scaled(&case.common), acks: Acks::Leader, ..*case };
         let plain = unary::run(self.global, &self.client, &args).await?;
         self.show("plain records, unary, 64 callers", &plain)?;
         let ratio = plain
@@ -125,39 +117,26 @@ impl Suite<'_> {
         }
     }
 
-    /// Returns the topic settings. A replicated topic needs two in-sync replicas, as in usual comparisons.
-    fn configs(&self, cached: bool) -> Vec<String> {
-        let mut configs = vec![format!("write.caching={cached}")];
-        if self.replication_factor > 1 {
-            configs.push("min.insync.replicas=2".to_owned());
-        }
-        configs
-    }
-
-    fn common(&self, record_size: usize, cached: bool) -> Common {
+    /// Gives a case the partitions, replicas and duration of this run. A replicated topic needs two in-sync
+    /// replicas, as in usual comparisons.
+    fn scaled(&self, case: &Common) -> Common {
+        let two_in_sync = (self.replication_factor > 1).then(|| "min.insync.replicas=2".to_owned());
         Common {
-            topic: None,
             partitions: self.partitions,
             replication_factor: self.replication_factor,
-            configs: self.configs(cached),
-            record_size,
+            configs: case.configs.iter().cloned().chain(two_in_sync).collect(),
             seconds: Some(self.seconds),
-            records: None,
+            ..case.clone()
         }
     }
 
-    async fn produce(&mut self, name: &str, common: Common, acks: Acks) -> Result<Report, CliError> {
-        let args = ProduceBench {
-            common,
-            acks,
-            compression: Compression::None,
-            rate: None,
-            batch_size: 262_144,
-            linger_ms: 5,
-            in_flight: 5,
-            buffer_memory: BUFFER_MEMORY,
-            producers: 1,
-        };
+    async fn produce(
+        &mut self,
+        name: &str,
+        case: &Case<ProduceBench>,
+        acks: Acks,
+    ) -> Result<Report, CliError> {
+        let args = ProduceBench { common: self.scaled(&case.arguments.common), acks, ..case.arguments };
         self.prepare().await?;
         let report = produce::run(&self.client, &args).await?;
         self.show(name, &report)?;
@@ -167,37 +146,20 @@ impl Suite<'_> {
     async fn latency(
         &mut self,
         name: &str,
-        record_size: usize,
-        cached: bool,
+        case: &Case<LatencyBench>,
         acks: Acks,
-        in_flight: usize,
     ) -> Result<Report, CliError> {
-        let args = LatencyBench {
-            common: self.common(record_size, cached),
-            acks,
-            compression: Compression::None,
-            rate: None,
-            in_flight,
-        };
+        let args = LatencyBench { common: self.scaled(&case.arguments.common), acks, ..case.arguments };
         self.prepare().await?;
         let report = latency::run(&self.client, &args).await?;
         self.show(name, &report)?;
         Ok(report)
     }
 
-    async fn fetch(&mut self) -> Result<Report, CliError> {
-        let mut common = self.common(1024, true);
-        common.seconds = None;
-        common.records = Some(FETCH_RECORDS);
-        let mut args = FetchBench {
-            common,
-            acks: Acks::Leader,
-            rate: None,
-            compression: Compression::None,
-            decode: false,
-            skip_crc: false,
-            isolation: IsolationArg::ReadUncommitted,
-        };
+    async fn fetch(&mut self, case: &Case<FetchBench>) -> Result<Report, CliError> {
+        let common =
+            Common { seconds: None, records: case.stored_records, ..self.scaled(&case.arguments.common) };
+        let mut args = FetchBench { common, ..case.arguments };
         self.prepare().await?;
         let topic = BenchTopic::open(&self.client, &args.common).await?;
         fetch::measure(&self.client, &args, &topic).await?;

@@ -3,14 +3,14 @@
 use super::super::limits::Limits;
 use super::super::report::{CpuMeter, Percentiles, Report};
 use super::super::{BenchTopic, latency, produce};
-use super::{BUFFER_MEMORY, Suite};
-use crate::args::bench::{LatencyBench, ProduceBench};
+use super::Suite;
+use super::cases::Cases;
+use crate::args::bench::LatencyBench;
 use crate::connect::refused;
 use crate::error::CliError;
 use std::time::{Duration, Instant};
 use thalweg_client::{Acks, proto};
 use thalweg_core::PartitionId;
-use thalweg_core::compression::Compression;
 
 /// Number of 1 KiB records that a new replica fetches: 1 GB.
 const CATCH_UP_RECORDS: u64 = 1_000_000;
@@ -23,52 +23,41 @@ const SETTLE: Duration = Duration::from_secs(5);
 
 impl Suite<'_> {
     /// Runs all benchmarks with acks=all.
-    pub(super) async fn run_replicated(&mut self, limits: &Limits) -> Result<(), CliError> {
-        self.produce("warm-up", self.common(1024, true), Acks::All).await?;
-        let cached = self.produce("produce 1 KiB, cached", self.common(1024, true), Acks::All).await?;
+    pub(super) async fn run_replicated(&mut self, cases: &Cases, limits: &Limits) -> Result<(), CliError> {
+        self.produce("warm-up", &cases.produce_cached, Acks::All).await?;
+        let cached = self.produce("produce 1 KiB, cached", &cases.produce_cached, Acks::All).await?;
         self.ratio("MB/s", cached.mb_per_second(), 450.0)?;
         self.at_most("server CPU s/GB", cached.cpu_per_gb().1, 4.0)?;
-        let synced = self.produce("produce 1 KiB, fsync", self.common(1024, false), Acks::All).await?;
+        let synced = self.produce("produce 1 KiB, fsync", &cases.produce_synced, Acks::All).await?;
         self.ratio("cached produce", synced.mb_per_second() / cached.mb_per_second(), 0.6)?;
-        let small = self.produce("produce 100 B, cached", self.common(100, true), Acks::All).await?;
+        let small = self.produce("produce 100 B, cached", &cases.produce_small, Acks::All).await?;
         self.ratio("1.2 M records/s", small.records_per_second() / 1.2e6, 1.0)?;
 
         let percentile = |report: &Report, of: fn(Percentiles) -> f64| report.latency.map_or(0.0, of);
         let single =
-            self.latency("1,000/s of 1 KiB, one at a time, cached", 1024, true, Acks::All, 1).await?;
+            self.latency("1,000/s of 1 KiB, one at a time, cached", &cases.single_cached, Acks::All).await?;
         self.at_most("p50 us", percentile(&single, |l| l.p50), 300.0)?;
         self.at_most("p99 us", percentile(&single, |l| l.p99), 800.0)?;
         let synced =
-            self.latency("1,000/s of 1 KiB, one at a time, fsync", 1024, false, Acks::All, 1).await?;
+            self.latency("1,000/s of 1 KiB, one at a time, fsync", &cases.single_synced, Acks::All).await?;
         self.at_most("p99 us", percentile(&synced, |l| l.p99), 2_000.0)?;
 
-        self.catch_up(limits).await?;
-        self.idle().await
+        self.catch_up(cases, limits).await?;
+        self.idle(cases).await
     }
 
     /// Adds a second replica to a topic, which fetches from the leader's page cache, while another topic is
     /// written to.
-    async fn catch_up(&mut self, limits: &Limits) -> Result<(), CliError> {
+    async fn catch_up(&mut self, cases: &Cases, limits: &Limits) -> Result<(), CliError> {
         self.prepare().await?;
-        let mut common = self.common(1024, true);
-        (common.partitions, common.replication_factor) = (1, 1);
-        common.configs = vec!["write.caching=true".to_owned()];
-        (common.seconds, common.records) = (None, Some(CATCH_UP_RECORDS));
-        let moved = BenchTopic::open(&self.client, &common).await?;
-        let fill = ProduceBench {
-            common,
-            acks: Acks::All,
-            compression: Compression::None,
-            rate: None,
-            batch_size: 262_144,
-            linger_ms: 5,
-            in_flight: 5,
-            buffer_memory: BUFFER_MEMORY,
-            producers: 1,
-        };
+        let mut fill = cases.produce_cached.arguments.clone();
+        fill.common.records = Some(CATCH_UP_RECORDS);
+        let moved = BenchTopic::open(&self.client, &fill.common).await?;
         let filled = produce::measure(&self.client, &fill, &moved.name).await?;
-        let written = BenchTopic::open(&self.client, &self.common(1024, true)).await?;
-        let before = self.background(&written.name).await?;
+        let case = &cases.single_cached.arguments;
+        let writes = LatencyBench { common: self.scaled(&case.common), ..*case };
+        let written = BenchTopic::open(&self.client, &writes.common).await?;
+        let before = latency::measure(&self.client, &writes, &written.name).await?;
 
         let target = self.second_replica(&moved.name).await?;
         let moving = async {
@@ -76,7 +65,7 @@ impl Suite<'_> {
             self.move_to(&moved.name, target).await?;
             Ok::<_, CliError>(begun.elapsed().as_secs_f64())
         };
-        let (seconds, during) = tokio::join!(moving, self.background(&written.name));
+        let (seconds, during) = tokio::join!(moving, latency::measure(&self.client, &writes, &written.name));
         let (seconds, during) = (seconds?, during?);
         moved.close().await?;
         written.close().await?;
@@ -94,18 +83,6 @@ impl Suite<'_> {
             0.25,
         )?;
         self.at_most("writer's p99 to what it was (with the default throttle)", hurt, 2.0)
-    }
-
-    /// Writes 1,000 records per second for the duration of a benchmark.
-    async fn background(&self, topic: &str) -> Result<Report, CliError> {
-        let args = LatencyBench {
-            common: self.common(1024, true),
-            acks: Acks::All,
-            compression: Compression::None,
-            rate: None,
-            in_flight: 1,
-        };
-        latency::measure(&self.client, &args, topic).await
     }
 
     /// Returns the leader of the topic's only partition, and one more broker.
@@ -138,11 +115,11 @@ impl Suite<'_> {
     }
 
     /// Measures the CPU time of idle brokers.
-    async fn idle(&mut self) -> Result<(), CliError> {
+    async fn idle(&mut self, cases: &Cases) -> Result<(), CliError> {
         if self.idle_partitions == 0 {
             return Ok(());
         }
-        let mut common = self.common(1024, true);
+        let mut common = self.scaled(&cases.produce_cached.arguments.common);
         common.partitions = self.idle_partitions;
         let begun = Instant::now();
         let topic = BenchTopic::open(&self.client, &common).await?;

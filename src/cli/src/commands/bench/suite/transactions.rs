@@ -2,7 +2,8 @@
 
 use super::super::report::{CpuMeter, Report, Samples};
 use super::super::{BenchTopic, fetch};
-use super::{BUFFER_MEMORY, Suite};
+use super::Suite;
+use super::cases::Cases;
 use crate::args::bench::{Common, FetchBench, TransactionsBench};
 use crate::args::records::IsolationArg;
 use crate::connect::{connect, refused};
@@ -18,6 +19,8 @@ use thalweg_client::{
 use thalweg_core::compression::Compression;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 
+/// Buffer size of the producers, in bytes: enough for five batches in flight.
+const BUFFER_MEMORY: usize = 4 << 20;
 /// Time between two commits of the throughput measurement.
 const COMMIT_EVERY: Duration = Duration::from_millis(100);
 /// The two sides of a comparison take turns of this many seconds, because the speed of a machine changes.
@@ -75,11 +78,17 @@ pub async fn run(global: &Global, args: &TransactionsBench) -> Result<(), CliErr
 }
 
 impl Suite<'_> {
+    /// The topic and the records of the standard case for producers.
+    fn common(&self, is_cached: bool) -> Common {
+        let cases = Cases::standard();
+        self.scaled(&if is_cached { cases.produce_cached } else { cases.produce_synced }.arguments.common)
+    }
+
     /// One producer sends as fast as it can, and commits every 100 ms. With `in_background`, it goes on
     /// sending during a commit.
     async fn throughput(&mut self, rounds: u32, in_background: bool) -> Result<(), CliError> {
         let mut transactional = start(&self.client, "throughput").await?;
-        let common = self.common(1024, self.has_cached_state().await?);
+        let common = self.common(self.has_cached_state().await?);
         let topic = self.ready_topic(&common).await?;
         let value = common.value()?;
         let record = ProducerRecord::new(&topic.name).value(&value);
@@ -143,7 +152,7 @@ impl Suite<'_> {
     /// One producer writes one record after the other, each in its own transaction.
     async fn one_by_one(&mut self, rounds: u32) -> Result<(), CliError> {
         let mut transactional = start(&self.client, "latency").await?;
-        let common = self.common(1024, self.has_cached_state().await?);
+        let common = self.common(self.has_cached_state().await?);
         let topic = self.ready_topic(&common).await?;
         let value = common.value()?;
         let record = ProducerRecord::new(&topic.name).value(&value);
@@ -190,7 +199,7 @@ impl Suite<'_> {
 
     /// Many producers write one record in each transaction.
     async fn many_producers(&mut self, producers: u32) -> Result<(), CliError> {
-        let common = self.common(1024, self.has_cached_state().await?);
+        let common = self.common(self.has_cached_state().await?);
         let topic = self.ready_topic(&common).await?;
         let value = common.value()?;
         let mut started = Vec::new();
@@ -252,7 +261,7 @@ impl Suite<'_> {
 
     /// Reads the same committed transactions with and without isolation.
     async fn isolation(&mut self, rounds: u32) -> Result<(), CliError> {
-        let mut common = self.common(1024, true);
+        let mut common = self.common(true);
         let (time, turns) = turns(self.seconds, rounds, READ_TURN_SECONDS);
         common.seconds = Some(time.as_secs_f64());
         let topic = self.ready_topic(&common).await?;
