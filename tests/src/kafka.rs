@@ -1,5 +1,7 @@
 //! A client for Kafka's protocol that sends single requests, for tests that choose each field and version.
 
+pub mod code;
+
 use bytes::{Bytes, BytesMut};
 use kafka_wire::{
     KafkaMessage, OutboundFrameLimits, RequestResponsePair, SaslAuthenticateRequest,

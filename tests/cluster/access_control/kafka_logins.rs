@@ -9,11 +9,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use kafka_wire::*;
 use ring::{digest, hmac, pbkdf2};
-use thalweg_tests::kafka::codes;
+use thalweg_tests::kafka::{code, codes};
 use thalweg_tests::{kafka, kafka_message as message};
 use tokio::io::AsyncReadExt;
-
-const FAILED: i16 = 58;
 
 fn salted(password: &str, salt: &[u8], iterations: u32) -> [u8; 32] {
     let mut hash = [0; 32];
@@ -28,7 +26,7 @@ fn salted(password: &str, salt: &[u8], iterations: u32) -> [u8; 32] {
 }
 
 /// Logs in with SCRAM-SHA-256, and checks the server's signature. Returns the error code.
-pub(super) async fn scram(kafka: &mut Kafka, user: &str, password: &str) -> i16 {
+pub async fn scram(kafka: &mut Kafka, user: &str, password: &str) -> i16 {
     let sign = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
     let first = format!("n={user},r=nonce");
     let answer = kafka.begin_sasl("SCRAM-SHA-256", &format!("n,,{first}")).await.unwrap();
@@ -72,15 +70,24 @@ async fn each_mechanism_accepts_only_the_right_secret_and_a_connection_ends_with
     assert!(!works(&mut secured.kafka().await).await, "no request is answered before the login");
     for (user, password) in [("alice", "wrong"), ("bob", PASSWORD), ("nobody", PASSWORD)] {
         let mut kafka = secured.kafka().await;
-        assert_eq!(scram(&mut kafka, user, password).await, FAILED);
+        assert_eq!(scram(&mut kafka, user, password).await, code::SASL_AUTHENTICATION_FAILED);
         wait_until_closed(&mut kafka).await;
     }
-    assert_eq!(secured.kafka().await.log_in("alice", "wrong").await.unwrap(), FAILED);
-    assert_eq!(bearer(&mut secured.kafka().await, "wrong").await.error_code, FAILED);
-    assert_eq!(secured.kafka().await.begin_sasl("GSSAPI", "").await.unwrap().error_code, 33);
+    assert_eq!(
+        secured.kafka().await.log_in("alice", "wrong").await.unwrap(),
+        code::SASL_AUTHENTICATION_FAILED
+    );
+    assert_eq!(
+        bearer(&mut secured.kafka().await, "wrong").await.error_code,
+        code::SASL_AUTHENTICATION_FAILED
+    );
+    assert_eq!(
+        secured.kafka().await.begin_sasl("GSSAPI", "").await.unwrap().error_code,
+        code::UNSUPPORTED_SASL_MECHANISM
+    );
     assert_eq!(
         secured.kafka_as("bob", PASSWORD).await.log_in("alice", PASSWORD).await.unwrap(),
-        FAILED,
+        code::SASL_AUTHENTICATION_FAILED,
         "the principal stays"
     );
 
@@ -102,7 +109,10 @@ async fn each_mechanism_accepts_only_the_right_secret_and_a_connection_ends_with
     for kafka in &mut all {
         wait_until_closed(kafka).await;
     }
-    assert_eq!(secured.kafka().await.log_in("alice", PASSWORD).await.unwrap(), FAILED);
+    assert_eq!(
+        secured.kafka().await.log_in("alice", PASSWORD).await.unwrap(),
+        code::SASL_AUTHENTICATION_FAILED
+    );
     assert_eq!(scram(&mut secured.kafka().await, "alice", "another password").await, 0);
 }
 
@@ -163,7 +173,10 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
         ),
         [0; 0]
     );
-    assert_eq!(secured.kafka().await.log_in("alice", "leaked password").await.unwrap(), FAILED);
+    assert_eq!(
+        secured.kafka().await.log_in("alice", "leaked password").await.unwrap(),
+        code::SASL_AUTHENTICATION_FAILED
+    );
     let acl = |host: &str| {
         message!(create_acls_request::AclCreation {
             resource_type: 2,
@@ -179,7 +192,7 @@ async fn kafkas_apis_manage_the_same_users_rules_and_quotas() {
         .call(3, &message!(CreateAclsRequest { creations: vec![acl("10.0.0.1"), acl("*")] }))
         .await
         .unwrap();
-    assert_eq!(codes(&created), [42], "a rule for one host is refused, not widened");
+    assert_eq!(codes(&created), [code::INVALID_REQUEST], "a rule for one host is refused, not widened");
     let mut for_certificate = acl("*");
     for_certificate.principal = "User:CN=app.example.com".into();
     assert_eq!(

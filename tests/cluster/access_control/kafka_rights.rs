@@ -7,11 +7,16 @@ use kafka_wire::*;
 use kafka_wire_core::{KafkaDecode, KafkaEncode, StrBytes};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use thalweg_tests::kafka::codes;
+use thalweg_tests::kafka::{code, codes};
 use thalweg_tests::{kafka, kafka_message as message};
 
 /// The codes of refusals for a topic, a group, the cluster and a transactional id.
-const REFUSALS: [(&str, i16); 4] = [("topic", 29), ("group", 30), ("cluster", 31), ("transactional-id", 53)];
+const REFUSALS: [(&str, i16); 4] = [
+    ("topic", code::TOPIC_AUTHORIZATION_FAILED),
+    ("group", code::GROUP_AUTHORIZATION_FAILED),
+    ("cluster", code::CLUSTER_AUTHORIZATION_FAILED),
+    ("transactional-id", code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+];
 /// The name of a topic, a group and a transactional id that exist.
 const PRESENT: &str = "present";
 /// A name that nothing has.

@@ -3,6 +3,7 @@
 use super::{address, connect, start};
 use crate::harness::{Cli, eventually, within};
 use kafka_wire::ApiVersionsRequest;
+use thalweg_tests::kafka::code;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -60,7 +61,7 @@ async fn a_newer_client_learns_the_versions_of_api_versions() {
     let answer = kafka.receive::<ApiVersionsRequest>(0).await.unwrap();
     assert_eq!(
         (answer.error_code, Vec::from_iter(answer.api_keys.iter().map(|api| api.api_key))),
-        (35, vec![18])
+        (code::UNSUPPORTED_VERSION, vec![18])
     );
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_wire::leave_group_request::MemberIdentity;
 use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetFetchRequest};
-use thalweg_tests::kafka::{commit_request, heartbeat_request, join_request, sync_request};
+use thalweg_tests::kafka::{code, commit_request, heartbeat_request, join_request, sync_request};
 use thalweg_tests::kafka_message as message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -17,7 +17,7 @@ const ASSIGNMENT: Bytes =
 /// Makes a member the only one of the group `g`. Returns its id.
 async fn join(kafka: &mut Kafka) -> String {
     let offered = kafka.call(9, &join_request("g", "")).await.unwrap();
-    assert_eq!(offered.error_code, 79);
+    assert_eq!(offered.error_code, code::MEMBER_ID_REQUIRED);
     let id = offered.member_id.to_string();
     let joined = kafka.call(9, &join_request("g", &id)).await.unwrap();
     assert_eq!((joined.error_code, joined.generation_id, &*joined.leader), (0, 1, &*id));
@@ -47,7 +47,11 @@ async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes()
     let mut kafka = connect(&api).await;
     let id = join(&mut kafka).await;
     assert_eq!(commit(&mut kafka, &id, 1, 1).await, 0);
-    for (member, generation, code) in [(&*id, 2, 22), ("other", 1, 25), ("", -1, 25)] {
+    for (member, generation, code) in [
+        (&*id, 2, code::ILLEGAL_GENERATION),
+        ("other", 1, code::UNKNOWN_MEMBER_ID),
+        ("", -1, code::UNKNOWN_MEMBER_ID),
+    ] {
         assert_eq!(commit(&mut kafka, member, generation, 2).await, code);
     }
     let as_member = message!(OffsetFetchRequestGroup {
@@ -66,7 +70,10 @@ async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes()
         (&"consumer".into(), &"stable".into(), &2.into())
     );
     assert!(described["partitions"][0].to_string().contains(&id), "{described}");
-    assert_eq!(kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code, 69);
+    assert_eq!(
+        kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code,
+        code::GROUP_ID_NOT_FOUND
+    );
     dev.cli(&["group", "delete", "g"]).run().refused(&["classic protocol"]);
 
     let members = vec![message!(MemberIdentity { member_id: id.into() })];
@@ -75,7 +82,10 @@ async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes()
     assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
     assert_eq!(dev.cli(&["consume", "t", "--group", "g", "--until-end"]).run().ok().text(), "b\nc\n");
     assert_eq!(kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code, 0);
-    assert_eq!(kafka.call(9, &join_request("g", "")).await.unwrap().error_code, 23);
+    assert_eq!(
+        kafka.call(9, &join_request("g", "")).await.unwrap().error_code,
+        code::INCONSISTENT_GROUP_PROTOCOL
+    );
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use thalweg_core::batch::{BatchIter, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
 use thalweg_proto::v1;
-use thalweg_tests::kafka::{fetch_request, produce_request};
+use thalweg_tests::kafka::{code, fetch_request, produce_request};
 use thalweg_tests::kafka_message as message;
 
 async fn produce(kafka: &mut Kafka, topic: &str, batch: Bytes) -> (i16, i64) {
@@ -57,20 +57,20 @@ async fn refused_writes_have_the_codes_that_clients_expect() {
         transactional: true,
     };
     let cases = [
-        ("t", stamped(9, 0, 5, &[b"v"]), 59),
-        ("missing", good.clone(), 3),
-        ("t", damaged.into(), 2),
-        ("t", [&good[..], &good].concat().into(), 87),
-        ("t", Bytes::new(), 87),
-        ("t", batch_of(Compression::None, in_transaction, &[b"v"]), 87),
-        ("t", large, 10),
-        ("__consumer_offsets", good.clone(), 17),
+        ("t", stamped(9, 0, 5, &[b"v"]), code::UNKNOWN_PRODUCER_ID),
+        ("missing", good.clone(), code::UNKNOWN_TOPIC_OR_PARTITION),
+        ("t", damaged.into(), code::CORRUPT_MESSAGE),
+        ("t", [&good[..], &good].concat().into(), code::INVALID_RECORD),
+        ("t", Bytes::new(), code::INVALID_RECORD),
+        ("t", batch_of(Compression::None, in_transaction, &[b"v"]), code::INVALID_RECORD),
+        ("t", large, code::MESSAGE_TOO_LARGE),
+        ("__consumer_offsets", good.clone(), code::INVALID_TOPIC_EXCEPTION),
     ];
     for (n, (topic, batch, code)) in cases.into_iter().enumerate() {
         assert_eq!(produce(&mut kafka, topic, batch).await, (code, -1), "case {n}");
     }
     let answer = kafka.call(12, &produce_request("t", 0, 2, good.clone())).await.unwrap();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 21);
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, code::INVALID_REQUIRED_ACKS);
     assert!(
         kafka.call(12, &produce_request("missing", 0, 0, good)).await.is_err(),
         "only this tells a producer without acks"
@@ -127,7 +127,7 @@ async fn a_reader_that_is_behind_gets_what_it_asks_for_whatever_was_read_ahead()
     assert_eq!(read(4, 1 << 20).await, (0, vec![4, 5, 6]));
     dev.cli(&["topic", "delete", "t"]).run().ok();
     api.create_topic("t", 1, &[]).await;
-    assert_eq!(read(7, 1 << 20).await, (1, vec![]), "nothing of the former topic");
+    assert_eq!(read(7, 1 << 20).await, (code::OFFSET_OUT_OF_RANGE, vec![]), "nothing of the former topic");
 }
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn a_fetch_waits_for_records_and_names_what_is_wrong() {
         assert_eq!(fetch(&mut kafka, &request).await.error_code, code);
     }
     waiting.session_id = 3;
-    assert_eq!(kafka.call(12, &waiting).await.unwrap().error_code, 70);
+    assert_eq!(kafka.call(12, &waiting).await.unwrap().error_code, code::FETCH_SESSION_ID_NOT_FOUND);
 }
 
 #[tokio::test]
@@ -241,7 +241,10 @@ async fn a_leader_epoch_without_records_ends_with_the_log() {
     });
     let latest = message!(ListOffsetsRequest { topics: topics.to_vec() });
     let listed = kafka.call(7, &latest).await.unwrap().topics;
-    assert_eq!((listed[0].partitions[0].error_code, listed[1].partitions[0].error_code), (0, 3));
+    assert_eq!(
+        (listed[0].partitions[0].error_code, listed[1].partitions[0].error_code),
+        (0, code::UNKNOWN_TOPIC_OR_PARTITION)
+    );
     let leader_epoch = listed[0].partitions[0].leader_epoch;
     dev.kill();
     dev.restart();

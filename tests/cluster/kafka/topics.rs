@@ -4,10 +4,8 @@ use super::{connect, start};
 use crate::harness::{Api, Cluster, Setup};
 use kafka_wire::MetadataRequest;
 use kafka_wire::metadata_request::MetadataRequestTopic;
-use thalweg_tests::kafka::codes;
+use thalweg_tests::kafka::{code, codes};
 use thalweg_tests::kafka_message as message;
-
-const UNKNOWN_TOPIC: i16 = 3;
 
 /// Asks for the metadata of a topic that does not exist. Returns whether the broker has created it.
 async fn creates(api: &Api, allow_auto_topic_creation: bool) -> bool {
@@ -15,9 +13,9 @@ async fn creates(api: &Api, allow_auto_topic_creation: bool) -> bool {
     let request =
         message!(MetadataRequest { topics: topics, allow_auto_topic_creation: allow_auto_topic_creation });
     match codes(&connect(api).await.call(12, &request).await.unwrap())[..] {
-        [UNKNOWN_TOPIC] => false,
+        [code::UNKNOWN_TOPIC_OR_PARTITION] => false,
         // The topic may have no leader yet.
-        [] | [5, ..] => true,
+        [] | [code::LEADER_NOT_AVAILABLE, ..] => true,
         ref other => panic!("{other:?}"),
     }
 }

@@ -15,14 +15,18 @@ use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_proto::v1;
-use thalweg_tests::kafka::codes;
+use thalweg_tests::kafka::{code, codes};
 use thalweg_tests::{kafka, kafka_message as message};
 
-const NOT_ENOUGH_REPLICAS: i16 = 19;
-const OUT_OF_ORDER_SEQUENCE: i16 = 45;
-const INVALID_PRODUCER_EPOCH: i16 = 47;
-const INVALID_TXN_STATE: i16 = 48;
-const PRODUCER_FENCED: i16 = 90;
+/// The codes after which a client repeats a request.
+const RETRIABLE: [i16; 6] = [
+    code::UNKNOWN_TOPIC_OR_PARTITION,
+    code::NOT_LEADER_OR_FOLLOWER,
+    code::COORDINATOR_LOAD_IN_PROGRESS,
+    code::COORDINATOR_NOT_AVAILABLE,
+    code::NOT_ENOUGH_REPLICAS,
+    code::UNSTABLE_OFFSET_COMMIT,
+];
 
 /// A producer with the transactional id `a`. It writes to partition 0 of the topic `t`.
 struct Producer {
@@ -50,7 +54,7 @@ impl Producer {
         let repeat = async {
             loop {
                 let answer = self.kafka.call(version, request).await.unwrap();
-                if !codes(&answer).iter().any(|code| [3, 6, 14, 15, 19, 88].contains(code)) {
+                if !codes(&answer).iter().any(|code| RETRIABLE.contains(code)) {
                     return answer;
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -163,26 +167,30 @@ async fn records_and_offsets_count_together_or_not_at_all_across_a_crash() {
 async fn late_requests_do_not_act_on_the_next_transaction() {
     let (dev, api) = start().await;
     let mut old = Producer::open(&api, false, 60_000).await;
-    assert_eq!(old.send("not added").await, [INVALID_TXN_STATE]);
+    assert_eq!(old.send("not added").await, [code::INVALID_TXN_STATE]);
     old.write("aborted").await;
     assert_eq!(old.end(false).await, 0);
     old.wait_until_aborted().await;
-    assert_eq!(old.send("late").await, [INVALID_TXN_STATE]);
+    assert_eq!(old.send("late").await, [code::INVALID_TXN_STATE]);
     let late_offset = kafka::commit_in_transaction_request(old.who, "g", ("t", 0), 9);
-    assert_eq!(codes(&old.call(3, &late_offset).await), [INVALID_TXN_STATE]);
-    assert_eq!((old.end(false).await, old.end(true).await), (0, INVALID_TXN_STATE), "an end can be repeated");
+    assert_eq!(codes(&old.call(3, &late_offset).await), [code::INVALID_TXN_STATE]);
+    assert_eq!(
+        (old.end(false).await, old.end(true).await),
+        (0, code::INVALID_TXN_STATE),
+        "an end can be repeated"
+    );
     old.write("one").await;
     assert_eq!(old.end(true).await, 0);
     old.write("of a replaced producer").await;
 
     let mut new = Producer::open(&api, true, 60_000).await;
-    assert_eq!(old.end(true).await, PRODUCER_FENCED);
-    assert_eq!(old.send("fenced").await, [INVALID_PRODUCER_EPOCH]);
+    assert_eq!(old.end(true).await, code::PRODUCER_FENCED);
+    assert_eq!(old.send("fenced").await, [code::INVALID_PRODUCER_EPOCH]);
     new.write("aborted").await;
     let mut late = Producer { kafka: connect(&api).await, ..new };
     assert_eq!(new.end(false).await, 0);
     new.write("two").await;
-    assert_eq!(late.send("late").await, [INVALID_TXN_STATE]);
+    assert_eq!(late.send("late").await, [code::INVALID_TXN_STATE]);
     late.end(false).await;
     assert_eq!(new.end(true).await, 0);
 
@@ -213,7 +221,7 @@ async fn a_producer_goes_on_after_its_transaction_has_timed_out() {
     let mut producer = Producer::open(&api, false, 1_000).await;
     producer.write("too slow").await;
     producer.wait_until_aborted().await;
-    assert_eq!(producer.end(true).await, PRODUCER_FENCED);
+    assert_eq!(producer.end(true).await, code::PRODUCER_FENCED);
     let mut again = kafka::init_request("a", 60_000);
     (_, again.producer_id, again.producer_epoch) = producer.who;
     let answer = producer.call(4, &again).await;
@@ -304,10 +312,10 @@ async fn a_batch_does_not_pass_a_refused_one_where_its_producer_is_unknown() {
     let (dev, api) = start().await;
     let mut producer = Producer::open(&api, false, 60_000).await;
     producer.sequence = 40;
-    assert_eq!(producer.send("one").await, [INVALID_TXN_STATE]);
+    assert_eq!(producer.send("one").await, [code::INVALID_TXN_STATE]);
     producer.add("t").await;
     producer.sequence = 41;
-    assert_eq!(producer.send("two").await, [OUT_OF_ORDER_SEQUENCE]);
+    assert_eq!(producer.send("two").await, [code::OUT_OF_ORDER_SEQUENCE_NUMBER]);
     producer.sequence = 40;
     producer.write("one").await;
     producer.write("two").await;
@@ -376,7 +384,10 @@ async fn a_batch_is_refused_if_a_marker_arrives_while_the_coordinator_is_asked()
     tokio::time::sleep(PAUSE).await;
     send_late_marker(&mut cluster, producer.who, number).await;
     cluster.coordinator(coordinator).thaw();
-    assert_eq!(codes(&producer.kafka.receive::<ProduceRequest>(9).await.unwrap()), [NOT_ENOUGH_REPLICAS]);
+    assert_eq!(
+        codes(&producer.kafka.receive::<ProduceRequest>(9).await.unwrap()),
+        [code::NOT_ENOUGH_REPLICAS]
+    );
     producer.write("one").await;
 }
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
-use thalweg_tests::kafka::{self, KafkaConnection};
+use thalweg_tests::kafka::{self, KafkaConnection, code};
 use thalweg_tests::kafka_message;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -184,7 +184,9 @@ impl Client {
                             run_state.now(),
                             Some(result.base_offset),
                         ),
-                        46 => run_state.history.borrow_mut().ok(*send, run_state.now(), None),
+                        code::DUPLICATE_SEQUENCE_NUMBER => {
+                            run_state.history.borrow_mut().ok(*send, run_state.now(), None)
+                        }
                         code => return Ok(code),
                     }
                     unacknowledged.pop_front();
@@ -291,9 +293,12 @@ impl Client {
     async fn join(&mut self, member: &mut String) -> Option<(i32, Bytes)> {
         let joined = self.call(9, &kafka::join_request(CLASSIC_GROUP.name, member)).await?;
         match joined.error_code {
-            0 | 79 => *member = joined.member_id.to_string(),
-            25 => member.clear(),
-            code => assert!([15, 27].contains(&code), "a member gives up after the code {code}"),
+            0 | code::MEMBER_ID_REQUIRED => *member = joined.member_id.to_string(),
+            code::UNKNOWN_MEMBER_ID => member.clear(),
+            code => assert!(
+                [code::COORDINATOR_NOT_AVAILABLE, code::REBALANCE_IN_PROGRESS].contains(&code),
+                "a member gives up after the code {code}"
+            ),
         }
         if joined.error_code != 0 {
             return None;

@@ -11,11 +11,22 @@ use thalweg_client::proto;
 use thalweg_core::batch::{BatchBuilder, ProducerStamp};
 use thalweg_core::compression::Compression;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use thalweg_tests::kafka::{self, codes};
+use thalweg_tests::kafka::{self, code, codes};
 use tokio::time::{Instant, sleep};
 
 /// The codes after which a client repeats its request.
-const RETRIABLE: [i16; 10] = [3, 6, 7, 14, 15, 16, 19, 20, 51, 56];
+const RETRIABLE: [i16; 10] = [
+    code::UNKNOWN_TOPIC_OR_PARTITION,
+    code::NOT_LEADER_OR_FOLLOWER,
+    code::REQUEST_TIMED_OUT,
+    code::COORDINATOR_LOAD_IN_PROGRESS,
+    code::COORDINATOR_NOT_AVAILABLE,
+    code::NOT_COORDINATOR,
+    code::NOT_ENOUGH_REPLICAS,
+    code::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    code::CONCURRENT_TRANSACTIONS,
+    code::KAFKA_STORAGE_ERROR,
+];
 
 /// The connections of one producer.
 pub struct KafkaCalls {
@@ -74,16 +85,25 @@ impl KafkaCalls {
                 self.has_unanswered = true;
                 continue;
             };
-            let Some(code) = codes(&answer).into_iter().find(|code| *code != 55) else { return Ok(answer) };
+            let Some(code) = codes(&answer).into_iter().find(|code| *code != code::OPERATION_NOT_ATTEMPTED)
+            else {
+                return Ok(answer);
+            };
             tracing::info!(target: "thalweg_simulation", api = R::NAME, version, code, "transaction");
             if !RETRIABLE.contains(&code) {
                 self.has_unanswered = true;
                 return Err(match code {
-                    22 | 25 => ErrorCode::StaleMemberEpoch,
-                    45 | 59 => ErrorCode::OutOfOrderSequence,
-                    46 => ErrorCode::DuplicateSequence,
-                    47 | 49 | 90 => ErrorCode::ProducerFenced,
-                    48 | 120 => ErrorCode::InvalidTransactionState,
+                    code::ILLEGAL_GENERATION | code::UNKNOWN_MEMBER_ID => ErrorCode::StaleMemberEpoch,
+                    code::OUT_OF_ORDER_SEQUENCE_NUMBER | code::UNKNOWN_PRODUCER_ID => {
+                        ErrorCode::OutOfOrderSequence
+                    }
+                    code::DUPLICATE_SEQUENCE_NUMBER => ErrorCode::DuplicateSequence,
+                    code::INVALID_PRODUCER_EPOCH
+                    | code::INVALID_PRODUCER_ID_MAPPING
+                    | code::PRODUCER_FENCED => ErrorCode::ProducerFenced,
+                    code::INVALID_TXN_STATE | code::TRANSACTION_ABORTABLE => {
+                        ErrorCode::InvalidTransactionState
+                    }
                     _ => panic!("a producer gives up after {answer:?}"),
                 });
             }
