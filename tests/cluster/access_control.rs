@@ -7,7 +7,7 @@ mod certificates;
 mod connections;
 mod frames;
 mod http;
-mod kafka_logins;
+pub mod kafka_logins;
 mod kafka_rights;
 mod names;
 mod oidc;

@@ -1,15 +1,20 @@
 //! Data folders of released versions must open completely: records, topics, settings, the groups' offsets,
 //! transactions and access control.
 
+use crate::access_control::kafka_logins::scram;
 use crate::harness::{Cli, RunningCommand, from_workspace};
+use crate::kafka::Kafka;
+use kafka_wire::OffsetFetchRequest;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use thalweg_tests::kafka_message as message;
+use tokio::net::TcpStream;
 
-/// The committed offsets in the stored folders are old, and must not expire.
-const OFFSETS_RETENTION: &str = "36500d";
+/// The committed offsets and the transactional ids in the stored folders are old, and must not expire.
+const RETENTION: &str = "36500d";
 
 fn unpack(archive: &Path, into: &Path) {
     let file = File::open(archive).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
@@ -47,11 +52,16 @@ struct Release {
     commit: &'static str,
     /// Whether the data has transactions and access control.
     is_secured: bool,
+    /// Whether the data has groups, transactions and a user of Kafka's protocol.
+    has_kafka: bool,
 }
 
 /// The releases, from the first to the latest.
-const RELEASES: [Release; 2] =
-    [Release { commit: "6632d19", is_secured: false }, Release { commit: "d6024d5", is_secured: true }];
+const RELEASES: [Release; 3] = [
+    Release { commit: "6632d19", is_secured: false, has_kafka: false },
+    Release { commit: "d6024d5", is_secured: true, has_kafka: false },
+    Release { commit: "d9270c01", is_secured: true, has_kafka: true },
+];
 
 /// A running `dev` on one stored data folder.
 struct Opened<'a> {
@@ -98,17 +108,20 @@ impl Opened<'_> {
         assert!(found == wanted, "{}.{file}: {} records of {}", self.name, found.len(), wanted.len());
     }
 
+    fn check_group(&self, group: &str) {
+        let found = json(&self.admin(&["group", "describe", group, "-o", "json"]));
+        let wanted = json(&self.expected(&format!("{group}.json")));
+        assert_eq!(offsets(&found), offsets(&wanted), "{}: {group}", self.name);
+    }
+
     fn check_topics_and_groups(&self) {
         let name = self.name;
         self.check_records("plain", &[], "plain.jsonl");
         self.check_records("codecs", &[], "codecs.jsonl");
         let wanted = last_values(&lines(&self.expected("compacted.jsonl")));
         assert!(last_values(&self.records("compacted", &[])) == wanted, "{name}: compacted");
-        for group in ["billing", "audit"] {
-            let found = json(&self.admin(&["group", "describe", group, "-o", "json"]));
-            let wanted = json(&self.expected(&format!("{group}.json")));
-            assert_eq!(offsets(&found), offsets(&wanted), "{name}: {group}");
-        }
+        self.check_group("billing");
+        self.check_group("audit");
         let (found, wanted) = (self.admin(&["topic", "describe"]), self.expected("topics.txt"));
         assert_eq!(settings(&found), settings(&wanted), "{name}");
     }
@@ -133,6 +146,27 @@ impl Opened<'_> {
         self.cli(None, &login).run().ok();
         self.cli(None, &["logout"]).run().ok();
     }
+
+    /// Logs in with the stored SCRAM credential, and reads the groups' offsets through both protocols.
+    async fn check_kafka(&self, address: &str) {
+        let connect = async || Kafka::new(TcpStream::connect(address).await.unwrap());
+        let secret = |file| fs::read_to_string(self.home.join(file)).unwrap().trim().to_owned();
+        assert_eq!(scram(&mut connect().await, "carol", &secret("alice.password")).await, 0);
+        let mut kafka = connect().await;
+        assert_eq!(kafka.log_in("admin", &secret("admin.token")).await.unwrap(), 0);
+        for group in ["kafka-classic", "kafka-consumer"] {
+            self.check_group(group);
+            let request = message!(OffsetFetchRequest { group_id: group.into(), topics: None });
+            let mut found = BTreeMap::new();
+            for topic in kafka.call(7, &request).await.unwrap().topics {
+                for at in topic.partitions {
+                    let place = format!("{:?} {}", &*topic.name, at.partition_index);
+                    found.insert(place, Value::from(at.committed_offset));
+                }
+            }
+            assert_eq!(found, offsets(&json(&self.expected(&format!("{group}.json")))), "{}", self.name);
+        }
+    }
 }
 
 /// Opens a data folder of a release, and compares its content with what the release said of it.
@@ -142,7 +176,8 @@ fn check(release: Release, name: &str, flags: &[&str]) {
     unpack(&stored.join("data.tar.zst"), home);
     unpack(&stored.join("expected.tar.zst"), home);
     let (folder, admin_token) = (home.join(name), release.is_secured.then(|| home.join("admin.token")));
-    let mut args = vec!["dev", "--listen", "127.0.0.1:0", "--offsets-retention", OFFSETS_RETENTION];
+    let mut args = vec!["dev", "--listen", "127.0.0.1:0", "--offsets-retention", RETENTION];
+    args.extend(["--transactional-id-expiration", RETENTION]);
     args.extend(["--data-dir", folder.to_str().unwrap()]);
     if let Some(token) = &admin_token {
         args.extend(["--access-control", "required", "--admin-token-file", token.to_str().unwrap()]);
@@ -161,6 +196,11 @@ fn check(release: Release, name: &str, flags: &[&str]) {
         if release.is_secured {
             opened.check_transactions();
             opened.check_access_control();
+        }
+        if release.has_kafka {
+            let brokers = json(&opened.admin(&["broker", "list", "-o", "json"]));
+            let address = brokers[0]["kafka_endpoints"][0].as_str().unwrap();
+            tokio::runtime::Runtime::new().unwrap().block_on(opened.check_kafka(address));
         }
         dev.signal(Signal::TERM);
         assert!(dev.wait().success(), "{name}: {}", dev.stderr_text());
