@@ -1,6 +1,7 @@
 """Starts Thalweg's servers for scripts, on free loopback ports. Shell scripts use scripts/with-dev."""
 
 import json
+import random
 import re
 import secrets
 import signal
@@ -8,9 +9,10 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
@@ -20,6 +22,9 @@ WAIT_LIMIT = 180
 STOP_LIMIT = 30
 # The number of lines of a log that a failure shows.
 LOG_LINES = 30
+# The ports for servers that keep their address, and the number of ports that one reservation covers.
+PORTS = range(12_000, 30_000)
+PORT_BLOCK = 50
 
 
 def run_script(main: Callable[[], None]) -> None:
@@ -41,11 +46,26 @@ def wait_until(what: str, condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
-def free_addresses(count: int) -> list[str]:
-    """Returns different loopback addresses that are free now, for servers that cannot use port 0."""
+def reserved_ports() -> Iterator[int]:
+    """Yields free ports that no other script or test gets. tests/cluster/harness/ports.rs explains the blocks."""
+    firsts = list(PORTS[::PORT_BLOCK])
+    random.shuffle(firsts)
     with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+        for first in firsts:
+            with suppress(OSError):
+                stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", first))
+                for port in range(first, first + PORT_BLOCK):
+                    socket.create_server(("127.0.0.1", port)).close()
+                    yield port
+
+
+_ports, _ports_lock = reserved_ports(), threading.Lock()
+
+
+def free_addresses(count: int) -> list[str]:
+    """Returns different free loopback addresses, for servers that cannot use port 0."""
+    with _ports_lock:
+        return [f"127.0.0.1:{next(_ports)}" for _ in range(count)]
 
 
 @contextmanager

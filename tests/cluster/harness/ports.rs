@@ -1,31 +1,46 @@
 //! Free ports for servers that are stopped and started again.
+//!
+//! Several test processes run at the same time, and none may take the port of another's stopped server. So
+//! a process reserves a block of ports: it binds the block's first number as a UDP port until it exits.
+//! `scripts/servers.py` uses the same blocks.
 
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
-/// First port. The range is below the ports that the system uses for outgoing connections, so no such
-/// connection can take the port of a stopped server.
-const FIRST: u32 = 12_000;
-/// Number of ports in the range.
-const COUNT: u32 = 18_000;
-/// Each test process starts at another port of the range.
-const STRIDE: u32 = 211;
+/// These ports are below those that the system uses for outgoing connections.
+const PORTS: Range<u16> = 12_000..30_000;
+/// The number of ports that one reservation covers.
+const BLOCK: u16 = 50;
 
-static TAKEN: AtomicU32 = AtomicU32::new(0);
+static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { sockets: Vec::new(), unused: 0..0 });
 
-/// Returns `count` loopback ports that nobody listens on.
-pub fn free_ports(count: usize) -> Vec<u16> {
-    let begin = std::process::id().wrapping_mul(STRIDE) % COUNT;
-    let mut ports = Vec::with_capacity(count);
-    for _ in 0..COUNT {
-        if ports.len() == count {
-            return ports;
+/// The blocks of this process.
+struct Reserved {
+    sockets: Vec<UdpSocket>,
+    /// The ports of the newest block that no server has got yet.
+    unused: Range<u16>,
+}
+
+impl Reserved {
+    fn next_port(&mut self) -> u16 {
+        if self.unused.is_empty() {
+            // Each process begins at another block, so that the ports of a test that has just ended rest.
+            let firsts = PORTS.step_by(BLOCK.into());
+            let count = firsts.len();
+            let mut firsts = firsts.cycle().skip(std::process::id() as usize % count).take(count);
+            let reserve = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
+            let (first, socket) = firsts.find_map(reserve).expect("a block of ports is free");
+            self.sockets.push(socket);
+            self.unused = first..first + BLOCK;
         }
-        let port = FIRST + (begin + TAKEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        let port = u16::try_from(port).expect("the range lies below 65,536");
-        if TcpListener::bind((IpAddr::V4(Ipv4Addr::LOCALHOST), port)).is_ok() {
-            ports.push(port);
-        }
+        self.unused.next().expect("a block has ports")
     }
-    panic!("no {count} free ports from {FIRST} on")
+}
+
+/// Returns `count` loopback ports that nobody listens on, and that no other test gets.
+pub fn free_ports(count: usize) -> Vec<u16> {
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    let ports = std::iter::repeat_with(|| reserved.next_port());
+    ports.filter(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok()).take(count).collect()
 }
