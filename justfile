@@ -14,6 +14,8 @@ check:
     "$(scripts/tool buf)" lint
     for released in tests/released/*.binpb; do "$(scripts/tool buf)" breaking --against "$released" || exit 1; done
     "$(scripts/tool cargo-deny)" check bans licenses sources
+    scripts/version --check
+    scripts/licenses --check
     scripts/lint
     scripts/lint-clients
 
@@ -120,6 +122,6 @@ many partitions="10000":
 roll rounds="5":
     THALWEG_ROLL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_restart
 
-# Upgrade a cluster under load from an older version: `just upgrade-from path/to/old/thalweg`
+# Upgrade a cluster under load from an older version: `just upgrade-from "$(scripts/build-release d9270c01)"`
 upgrade-from old:
     THALWEG_OLD_BINARY={{old}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_upgrade

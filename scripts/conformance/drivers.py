@@ -50,7 +50,8 @@ def build(library: str) -> list[str]:
         subprocess.run(["go", "build", "-o", program, "./internal/conformance"], cwd=ROOT / "clients/go", check=True)
         return [str(program)]
     if library == "typescript":
-        subprocess.run(["npm", "run", "--silent", "prepare"], cwd=ROOT / "clients/typescript", check=True)
+        # This compiles the library only if it has changed, so it does not disturb examples that run.
+        subprocess.run([ROOT / "examples/node/run.sh", "--build"], check=True)
         return ["node", str(ROOT / "clients/typescript/conformance/driver.js")]
     program = ROOT / "target/debug/examples/conformance-driver"
     if not program.exists():

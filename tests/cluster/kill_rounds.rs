@@ -23,7 +23,7 @@ pub fn rounds(default: u64) -> u64 {
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn kill_rounds() {
     let rounds = rounds(ROUNDS);
     let mut dev = Dev::start();

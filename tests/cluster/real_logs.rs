@@ -16,25 +16,25 @@ const SEPARATOR: &str = " ";
 const IDLE_MS: &str = "1500";
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn real_logs_plain() {
     round_trip("none");
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn real_logs_gzip() {
     round_trip("gzip");
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn real_logs_snappy() {
     round_trip("snappy");
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn real_logs_lz4() {
     round_trip("lz4");
 }

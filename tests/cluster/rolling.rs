@@ -5,7 +5,7 @@
 //! | variable | what it does |
 //! |---|---|
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process, by default 1 |
-//! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from. If unset, this test is skipped |
+//! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from: `scripts/build-release COMMIT` prints one |
 
 mod kafka;
 mod load;
@@ -141,7 +141,7 @@ fn a_rolling_restart_loses_and_duplicates_nothing() {
 }
 
 #[test]
-#[ignore = "long: needs a released version in THALWEG_OLD_BINARY"]
+#[ignore = "needs a released version in THALWEG_OLD_BINARY"]
 fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
     let old = from_workspace(Path::new(&old)).canonicalize().expect("THALWEG_OLD_BINARY is a file");

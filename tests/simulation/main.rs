@@ -117,16 +117,16 @@ fn a_few_seeds_show_no_anomaly() {
     run_briefly([2, 5], Duration::from_secs(20));
 }
 
-/// Seed 4 restores controllers, and seed 7 damages files. `no_seed_shows_an_anomaly` has all profiles.
+/// These seeds have all profiles.
 #[test]
 #[ignore = "slow"]
-fn restores_and_damaged_files_show_no_anomaly() {
-    run_briefly([4, 7], Duration::from_secs(60));
+fn a_seed_of_each_profile_shows_no_anomaly() {
+    run_briefly([4, 6, 7, 8, 9, 11], Duration::from_secs(60));
 }
 
 /// The same seed must give the same run, including every network segment and log line.
 #[test]
-#[ignore = "long: needs a release build"]
+#[ignore = "slow"]
 fn a_seed_can_be_replayed() {
     let plan = |seed| Plan { faults_for: Duration::from_secs(40), trace_network: true, ..Plan::new(seed) };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));

@@ -42,7 +42,7 @@ fn a_leader_that_freezes_is_replaced_and_comes_back_as_a_follower() {
 /// The last broker of the ISR accepts records only with acks=1. They are truncated when it returns, because
 /// the new leader was in sync before them. They were never acknowledged with acks=all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 async fn unreplicated_records_of_an_old_leader_are_truncated() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 1, &[]);

@@ -7,7 +7,7 @@ const TOPIC: &str = "t";
 const PARTITIONS: u32 = 12;
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn a_new_broker_gets_replicas_and_a_drained_one_can_be_removed() {
     let mut cluster = Cluster::start();
     cluster.create_topic(TOPIC, PARTITIONS, &[]);

@@ -68,7 +68,7 @@ fn random_kills_lose_nothing() {
 }
 
 #[test]
-#[ignore = "long: needs root and ip, for network namespaces"]
+#[ignore = "needs root and ip, for network namespaces"]
 fn random_disconnections_lose_nothing() {
     let namespaces = Namespaces::make(&[1, 2, 3]);
     let cluster = Cluster::start_in(Setup::default(), namespaces.places());
@@ -84,7 +84,7 @@ fn random_disconnections_lose_nothing() {
 /// With `write.caching`, an acknowledgement means that two brokers have the record in memory, so only one
 /// broker at a time may fail.
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn with_write_caching_single_failures_lose_nothing() {
     torture(Cluster::start(), None, &["write.caching=true"], rounds(ROUNDS) / 2, |random, cluster| {
         Fault::Kill { brokers: vec![random.choose(&cluster.broker_ids())], controllers: Vec::new() }

@@ -38,7 +38,7 @@ fn a_controller_without_its_disk_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 async fn without_a_quorum_produce_and_fetch_continue() {
     let mut cluster = Cluster::start();
     cluster.create_topic("t", 3, &[]);

@@ -57,7 +57,7 @@ async fn read(config: ClientConfig, wanted: &AtomicUsize) -> Reading {
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
     let (certificates, tokens) = (Certificates::new(), tempfile::tempdir().unwrap());
     let path = |name: &str| tokens.path().join(name).to_str().unwrap().to_owned();
@@ -99,7 +99,7 @@ fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
 }
 
 #[test]
-#[ignore = "long: too slow without optimisation"]
+#[ignore = "slow"]
 fn a_ca_is_replaced_without_an_error_for_clients() {
     let (certificates, next) = (Certificates::new(), Certificates::new());
     let mut variables = certificates.of_server("required");
@@ -140,7 +140,7 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
 }
 
 #[test]
-#[ignore = "long: needs a released version with access control in THALWEG_OLD_BINARY"]
+#[ignore = "needs a released version with access control in THALWEG_OLD_BINARY"]
 fn a_secured_cluster_is_upgraded_without_an_error_for_clients() {
     let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
     let program = Some(from_workspace(old.as_ref()).canonicalize().expect("THALWEG_OLD_BINARY is a file"));

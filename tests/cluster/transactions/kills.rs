@@ -43,7 +43,7 @@ fn results_count_once_whatever_is_killed() {
 
 /// The same with a client that has only the stubs generated from the protos.
 #[test]
-#[ignore = "long: needs Python: examples/python/run.sh --build"]
+#[ignore = "needs Python: examples/python/run.sh --build"]
 fn results_count_once_with_unary_calls_from_python() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/python");
     assert!(
