@@ -122,6 +122,6 @@ many partitions="10000":
 roll rounds="5":
     THALWEG_ROLL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_restart
 
-# Upgrade a cluster under load from an older version: `just upgrade-from "$(scripts/build-release d9270c01)"`
+# Upgrade a cluster under load from an older version: `just upgrade-from path/to/old/thalweg`
 upgrade-from old:
     THALWEG_OLD_BINARY={{old}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_upgrade

@@ -1,5 +1,5 @@
 """Kafka's clients for Python log in with each mechanism. The variables PASSWORD and TOKEN have alice's secrets.
-SHORT_TOKEN is valid for 10 s.
+SHORT_TOKEN is valid until SHORT_TOKEN_END, in seconds since the Unix epoch.
 
 python_logins.py BOOTSTRAP FOLDER_OF_CERTIFICATES
 """
@@ -51,7 +51,7 @@ def confluent(mechanism):
 
 def begin_with_short_token():
     """Returns a function that checks that the connections outlive their first token."""
-    end, connects = time.time() + 10, []
+    end, connects = float(os.environ["SHORT_TOKEN_END"]), []
     tokens = [(os.environ["SHORT_TOKEN"], end - 4)]
     settings = {"bootstrap.servers": BOOTSTRAP, "ssl.ca.location": f"{CERTS}/ca.crt", "security.protocol": "SASL_SSL"}
     settings |= {"sasl.mechanism": "OAUTHBEARER", "statistics.interval.ms": 100}

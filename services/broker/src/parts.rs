@@ -30,7 +30,7 @@ pub struct Parts {
     pub engine: Arc<Engine>,
     /// This broker's partitions and metadata.
     pub local: Arc<Local>,
-    /// The reports to the controllers.
+    /// The parts that the reports to the controllers need.
     pub reports: Arc<Reports>,
     /// Who may do what.
     pub access: Arc<AccessControl>,
@@ -145,7 +145,8 @@ impl Parts {
             forwarder: Arc::clone(&forwarder),
             member_streams: Default::default(),
         });
-        let operations = Operations::new(&local, &forwarder, &transactions, groups, Arc::clone(&access));
+        let operations =
+            Operations::new(&local, &writes, &forwarder, &transactions, groups, Arc::clone(&access));
         Arc::new(Parts {
             operations: Arc::new(operations),
             half_received: ByteBudget::new(config.limits.half_received_bytes),

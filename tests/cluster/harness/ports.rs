@@ -25,7 +25,7 @@ struct Reserved {
 impl Reserved {
     fn next_port(&mut self) -> u16 {
         if self.unused.is_empty() {
-            // Each process begins at another block, so that the ports of a test that has just ended rest.
+            // Each process begins at another block, so that the ports of a test that has just ended are not reused at once.
             let firsts = PORTS.step_by(BLOCK.into());
             let count = firsts.len();
             let mut firsts = firsts.cycle().skip(std::process::id() as usize % count).take(count);

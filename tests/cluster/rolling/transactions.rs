@@ -1,4 +1,4 @@
-//! Transactions need a feature level that the first release does not have.
+//! Transactions need a feature level that release 6632d19 does not have.
 
 use crate::harness::{Api, Cluster, Transactional, committed_values, refused, repeated};
 use thalweg_core::ErrorCode;

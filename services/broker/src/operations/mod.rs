@@ -25,6 +25,7 @@ use crate::byte_budget::Charge;
 use crate::forward::Forwarder;
 use crate::group::{Groups, classic, options};
 use crate::local::Local;
+use crate::produce::Writes;
 use crate::transaction::Transactions;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,6 +38,8 @@ use tokio::time::Instant;
 /// The operations of one broker.
 pub struct Operations {
     local: Arc<Local>,
+    writes: Arc<Writes>,
+    forwarder: Arc<Forwarder>,
     admin: admin::Admin,
     cluster: cluster::Cluster,
     groups: Arc<Groups>,
@@ -70,6 +73,7 @@ impl Operations {
     /// The operations on these parts of a broker.
     pub fn new(
         local: &Arc<Local>,
+        writes: &Arc<Writes>,
         forwarder: &Arc<Forwarder>,
         transactions: &Arc<Transactions>,
         groups: Arc<Groups>,
@@ -77,6 +81,8 @@ impl Operations {
     ) -> Operations {
         Operations {
             local: Arc::clone(local),
+            writes: Arc::clone(writes),
+            forwarder: Arc::clone(forwarder),
             admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
             cluster: cluster::Cluster(Arc::clone(forwarder)),
             records: records::Records(Arc::clone(forwarder)),

@@ -29,7 +29,7 @@ impl Operations {
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         caller.access.check(Operation::Write, Resource::transactional_id(id))?;
         let transaction = Transaction::named(id, producer_id, epoch.into())?;
-        shared_epoch::add_partitions(&self.records.0.writes, caller, &transaction, partitions).await
+        shared_epoch::add_partitions(&self.writes, caller, &transaction, partitions).await
     }
 
     /// Appends batches of a transaction. Keep each charge until its write is acknowledged.
@@ -38,7 +38,7 @@ impl Operations {
         caller: &Caller,
         write: TransactionalWrite<'_>,
     ) -> Vec<Result<(Write, Charge), ApiError>> {
-        let writes = &self.records.0.writes;
+        let writes = &self.writes;
         let charges =
             Vec::from_iter(write.batches.iter().map(|batch| writes.in_flight.charge(batch.bytes.len())));
         let written = shared_epoch::append(writes, caller, write).await;

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 impl Operations {
     /// Waits until the broker has room for more writes that are not acknowledged.
     pub async fn room_for_writes(&self) {
-        self.records.0.in_flight.room().await;
+        self.local.in_flight.room().await;
     }
 
     /// Appends a batch outside of transactions. Keep the charge until the write is acknowledged.
@@ -34,7 +34,7 @@ impl Operations {
         batch: Bytes,
         acks: Acks,
     ) -> Result<(Write, Charge), ApiError> {
-        let writes = &self.records.0.writes;
+        let writes = &self.writes;
         let charge = writes.in_flight.charge(batch.len());
         Ok((batch::append(writes, &caller.access, topic, partition, batch, acks)?, charge))
     }
@@ -61,12 +61,12 @@ impl Operations {
         request: StoredFetch,
         ahead: &ReadAhead,
     ) -> (stored::Results, Charge) {
-        stored::fetch(&self.records.0.local, &caller.access, request, ahead).await
+        stored::fetch(&self.local, &caller.access, request, ahead).await
     }
 
     /// Reads what the last [`fetch_stored`](Self::fetch_stored) with `ahead` expects to be asked for next.
     pub fn read_ahead(&self, ahead: &ReadAhead) {
-        ahead.fill(&self.records.0.local);
+        ahead.fill(&self.local);
     }
 
     /// The newest leader epoch of a partition that is not above `epoch`, and the offset at which it ends.

@@ -18,11 +18,12 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
-        let forwarder = &self.records.0;
         match caller.source {
-            Source::Client => forward::produce_stream::serve(Arc::clone(forwarder), caller.access, inbound),
+            Source::Client => {
+                forward::produce_stream::serve(Arc::clone(&self.forwarder), caller.access, inbound)
+            }
             Source::Server { .. } => {
-                produce::stream::serve(Arc::clone(&forwarder.writes), inbound, Writer::of(&caller))
+                produce::stream::serve(Arc::clone(&self.writes), inbound, Writer::of(&caller))
             }
         }
     }
@@ -33,7 +34,7 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::FetchStreamRequest>,
     ) -> MessageStream<v1::FetchStreamResponse> {
-        let forwarder = Arc::clone(&self.records.0);
+        let forwarder = Arc::clone(&self.forwarder);
         match caller.source {
             Source::Client => Box::pin(check_assignments(caller.access, inbound, move |allowed| {
                 forward::fetch_stream::serve(forwarder, Box::pin(allowed))
@@ -41,7 +42,7 @@ impl Operations {
             // Another broker may read more partitions on one stream than a client, because a group member can
             // have that many here.
             Source::Server { .. } => {
-                read::fetch_stream::serve(Arc::clone(&forwarder.local), inbound, MAX_PARTITIONS)
+                read::fetch_stream::serve(Arc::clone(&self.local), inbound, MAX_PARTITIONS)
             }
         }
     }
@@ -53,12 +54,11 @@ impl Operations {
         request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
         request.check(&caller.access)?;
-        let forwarder = &self.records.0;
         Ok(match caller.source {
             Source::Client => {
-                Box::pin(forward::tail::tail(Arc::clone(forwarder), request, caller.deadline).await?)
+                Box::pin(forward::tail::tail(Arc::clone(&self.forwarder), request, caller.deadline).await?)
             }
-            Source::Server { .. } => Box::pin(read::tail::tail(Arc::clone(&forwarder.local), request).await?),
+            Source::Server { .. } => Box::pin(read::tail::tail(Arc::clone(&self.local), request).await?),
         })
     }
 
