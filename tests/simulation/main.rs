@@ -126,7 +126,7 @@ fn a_seed_of_each_profile_shows_no_anomaly() {
 
 /// The same seed must give the same run, including every network segment and log line.
 #[test]
-#[ignore = "slow"]
+#[ignore = "long: needs a release build"]
 fn a_seed_can_be_replayed() {
     let plan = |seed| Plan { faults_for: Duration::from_secs(40), trace_network: true, ..Plan::new(seed) };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
