@@ -23,11 +23,38 @@ step() {
     printf '%5s s  %s\n' $((SECONDS - began)) "$name" >> "$times"
 }
 
-# Prints the time of each step.
-print_times() {
+# The process id of each function that runs in the background.
+declare -A running=()
+
+# Starts a function with this niceness in the background. It is a process group, so that it can be ended.
+start() {
+    set -m
+    (renice -n "$2" "$BASHPID" > /dev/null; "$1") < /dev/null > "target/$1.log" 2>&1 &
+    running[$1]=$!
+    set +m
+}
+
+# Waits for these functions, and prints their output.
+finish() {
+    local name
+    for name in "$@"; do
+        wait "${running[$name]}"
+        unset "running[$name]"
+        cat "target/$name.log"
+    done
+}
+
+# Ends the functions that still run, and prints the time of each step.
+end_all() {
+    local name
+    for name in "${!running[@]}"; do
+        kill -- -"${running[$name]}" 2> /dev/null || true
+        cat "target/$name.log"
+    done
     printf '\n=== times\n'
     cat "$times"
     printf '%5s s  in all\n' "$SECONDS"
 }
+trap end_all EXIT
 
 nextest() { "$(scripts/tool cargo-nextest)" nextest run --locked "$@"; }
