@@ -83,12 +83,12 @@ class Process:
         self.name = name
         self._directory = tempfile.TemporaryDirectory()
         self.log = Path(self._directory.name) / "log"
-        self._command, self._cwd = command, cwd
+        self.command, self._cwd = list(command), cwd
         self.child = self._spawn()
 
     def _spawn(self) -> subprocess.Popen[bytes]:
         with self.log.open("w") as log:
-            return subprocess.Popen(self._command, cwd=self._cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            return subprocess.Popen(self.command, cwd=self._cwd, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def restart(self, how: signal.Signals = signal.SIGTERM) -> None:
         """Stops the server with the signal, starts it again, and waits until it is ready."""
@@ -143,6 +143,8 @@ class Cluster:
     bootstrap: str
     servers: dict[str, Process]
     client_flags: list[str] = field(default_factory=list)
+    # The folder with the data of separate servers.
+    data: Path = field(default_factory=Path)
 
     def run(self, arguments: str, stdin: str = "") -> str:
         """Runs a command of Thalweg, whose arguments are separated by spaces. Returns its standard output.
@@ -232,7 +234,7 @@ def separate(
             start("broker", node, *flags, *broker_flags(node)).wait_ready()
         for node in range(1, coordinators + 1):
             start("coordinator", node, "--listen", "127.0.0.1:0", *client_of_controllers).wait_ready()
-        yield Cluster(binary, ",".join(bootstrap), servers)
+        yield Cluster(binary, ",".join(bootstrap), servers, data=Path(directory))
 
 
 def create_certificates(binary: Path, directory: Path) -> tuple[Path, list[str]]:

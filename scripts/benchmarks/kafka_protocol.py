@@ -52,8 +52,8 @@ def is_open(address: str) -> bool:
 
 
 @contextmanager
-def kafka(nodes: int) -> Iterator[Side]:
-    """Runs Apache Kafka with its default settings. Each process is a broker and a controller."""
+def kafka(nodes: int, more_settings: dict[str, str] | None = None) -> Iterator[Side]:
+    """Runs Apache Kafka with its defaults and `more_settings`. Each process is a broker and a controller."""
     addresses = servers.free_addresses(2 * nodes)
     brokers, voters = addresses[:nodes], addresses[nodes:]
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
@@ -70,6 +70,7 @@ def kafka(nodes: int) -> Iterator[Side]:
                 "offsets.topic.replication.factor": nodes,
                 "log.segment.delete.delay.ms": 0,
                 "log.initial.task.delay.ms": 0,
+                **(more_settings or {}),
             }
             file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
             formatting = java("1g", "kafka.tools.StorageTool", "format", "-t", "B" * 21 + "A", "-c", str(file))

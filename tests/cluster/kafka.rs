@@ -4,13 +4,16 @@
 mod bad_input;
 mod groups;
 mod records;
+mod recovery;
 mod topics;
 mod transactions;
 mod versions;
 
 use crate::harness::{Api, Dev};
+use kafka_wire::ApiVersionsRequest;
 use thalweg_proto::v1;
 use thalweg_tests::kafka::KafkaConnection;
+use thalweg_tests::kafka_message as message;
 use tokio::net::TcpStream;
 
 pub type Kafka = KafkaConnection<TcpStream>;
@@ -31,4 +34,9 @@ async fn address(api: &Api) -> String {
 
 async fn connect(api: &Api) -> Kafka {
     KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap())
+}
+
+/// An ApiVersions that names its client, as it must from version 3 on.
+pub fn software() -> ApiVersionsRequest {
+    message!(ApiVersionsRequest { client_software_name: "test".into(), client_software_version: "1".into() })
 }

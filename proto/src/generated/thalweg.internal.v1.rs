@@ -358,7 +358,7 @@ pub struct LeadershipEnd {
     pub last_version: u64,
 }
 /// The Raft group.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeQuorumResponse {
     /// The id of the answering controller.
     #[prost(uint64, tag = "1")]
@@ -399,6 +399,10 @@ pub struct DescribeQuorumResponse {
     /// `silent_voters`. Also empty if no leader could be asked.
     #[prost(uint64, repeated, tag = "12")]
     pub silent_voters: ::prost::alloc::vec::Vec<u64>,
+    /// The index of the last entry that each voter and learner has, as the leading controller knows it. Set like
+    /// `silent_voters`.
+    #[prost(btree_map = "uint64, uint64", tag = "13")]
+    pub last_indexes: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 /// Data on a broker that the metadata does not describe. Each report replaces the previous one.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3137,6 +3141,9 @@ pub struct GroupCall {
     /// Whether no rule applies to the caller.
     #[prost(bool, tag = "7")]
     pub reader_is_super_user: bool,
+    /// Whether the client uses Kafka's protocol. Kafka's rules then apply to its commits and to its offsets.
+    #[prost(bool, tag = "8")]
+    pub is_from_kafka: bool,
     /// The call.
     #[prost(
         oneof = "group_call::Call",

@@ -104,6 +104,7 @@ impl Parts {
             answers: Arc::clone(&answers),
             in_flight: ByteBudget::new(config.limits.in_flight_bytes),
             other_certificates: Default::default(),
+            last_set_aside: Default::default(),
         });
         let coordinators =
             Arc::new(Coordinators { engine: Arc::clone(&engine), answers: Arc::clone(&answers), streams });

@@ -67,7 +67,7 @@ async fn take_snapshot(node: &Node) -> LagSnapshot {
         let mut is_stuck = false;
         for group in list.groups {
             groups.extend(size(&group));
-            let Ok(id) = GroupId::new(&group.group_id) else { continue };
+            let Ok(id) = GroupId::of_any_protocol(&group.group_id) else { continue };
             let offsets = ShardCall::DescribeOffsets(id.clone());
             let told = if is_stuck { None } else { ask(node, shard, offsets).await };
             let Some(Reply::DescribeGroup(told)) = told else {
@@ -98,11 +98,11 @@ fn size(group: &v1::ListedGroup) -> Option<GroupSize> {
         v1::GroupState::Reconciling => "reconciling",
         v1::GroupState::Stable => "stable",
     };
-    Some(GroupSize { id: GroupId::new(&group.group_id).ok()?, state, members: group.members })
+    Some(GroupSize { id: GroupId::of_any_protocol(&group.group_id).ok()?, state, members: group.members })
 }
 
 fn committed(group: v1::GroupDescription) -> Vec<PartitionLag> {
-    let Ok(id) = GroupId::new(&group.group_id) else { return Vec::new() };
+    let Ok(id) = GroupId::of_any_protocol(&group.group_id) else { return Vec::new() };
     let partitions = group.partitions.iter().filter_map(|partition| {
         let (at, committed) = (topic_partition(partition)?, Offset(partition.committed_offset?));
         Some(PartitionLag { group: id.clone(), at, committed, known: None })

@@ -15,6 +15,7 @@ pub mod ids;
 pub mod metadata;
 mod msgpack;
 pub mod partitioner;
+pub mod pattern;
 pub mod planted;
 pub mod replication;
 pub mod stored_read;

@@ -1,12 +1,8 @@
 //! A read of batches as they are stored, with the markers of transactions and with aborted records. The reader
 //! leaves out what it must not see. Kafka's clients read like this.
 
-use crate::{Offset, ProducerId};
+use crate::{Offset, ProducerId, TopicId};
 use bytes::Bytes;
-use std::fmt::Debug;
-use std::io;
-use std::os::fd::BorrowedFd;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// What to read, and how long to wait for it.
@@ -29,6 +25,8 @@ pub struct StoredFetch {
 pub struct WantedTopic {
     /// The topic's name.
     pub name: String,
+    /// The id that the topic must have. `None`: it is not checked.
+    pub id: Option<TopicId>,
     /// Its partitions.
     pub partitions: Vec<WantedPartition>,
 }
@@ -46,47 +44,11 @@ pub struct WantedPartition {
     pub max_bytes: usize,
 }
 
-/// A part of a file that is sent to a socket without a copy (ADR 44).
-pub trait FileRange: Debug + Send + Sync {
-    /// The number of bytes.
-    fn size(&self) -> usize;
-    /// Sends some of the bytes that follow the first `sent`, and returns their number. After any error but
-    /// `WouldBlock`, close the connection.
-    fn send(&self, sent: usize, socket: BorrowedFd<'_>) -> io::Result<usize>;
-}
-
-/// Bytes for a reader.
-#[derive(Debug, Clone)]
-pub enum Piece {
-    /// They are in memory.
-    Memory(Bytes),
-    /// They are still in their file.
-    File(Arc<dyn FileRange>),
-}
-
-impl Piece {
-    /// The number of bytes.
-    pub fn size(&self) -> usize {
-        match self {
-            Piece::Memory(bytes) => bytes.len(),
-            Piece::File(range) => range.size(),
-        }
-    }
-
-    /// The bytes, unless they are in a file.
-    pub fn in_memory(&self) -> Option<&[u8]> {
-        match self {
-            Piece::Memory(bytes) => Some(bytes),
-            Piece::File(_) => None,
-        }
-    }
-}
-
 /// What was read from a partition.
 #[derive(Debug, Clone)]
 pub struct StoredPartition {
     /// Whole batches in the order of their offsets, in several pieces.
-    pub batches: Vec<Piece>,
+    pub batches: Vec<Bytes>,
     /// The producer and the first offset of each aborted transaction that has records or its marker in the
     /// batches. `None` unless the reader wants only committed records.
     pub aborted: Option<Vec<(ProducerId, Offset)>>,

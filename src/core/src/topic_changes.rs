@@ -42,6 +42,9 @@ pub struct KnownTopic {
     pub partitions: i32,
 }
 
+/// The topics that the metadata lacks and whose data brokers have set aside, by name.
+pub type SetAsideTopics = std::collections::BTreeMap<String, KnownTopic>;
+
 impl KnownTopic {
     /// The partitions that were added since the topic had the state `before`; `None` if it did not exist. If
     /// the topic was created again, all partitions are new.

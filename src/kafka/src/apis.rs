@@ -2,7 +2,9 @@
 
 use crate::frame::{Header, ProtocolError, Response};
 use crate::session::{Call, Settings};
-use crate::{access, cluster, codes, fetch, groups, offsets, produce, topics, transactions};
+use crate::{
+    access, cluster, codes, fetch, groups, offsets, produce, quorum, replicas, topics, transactions,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -110,6 +112,18 @@ impl Api {
 /// The future of a response.
 pub type Answering = BoxFuture<'static, Result<Response, ProtocolError>>;
 
+/// Adds to a response how long its client must wait. One response has no field for that.
+macro_rules! with_throttle_time {
+    (DescribeQuorumRequest, $response:ident, $call:ident) => {
+        $response
+    };
+    ($Request:ident, $response:ident, $call:ident) => {{
+        let mut response = $response;
+        response.throttle_time_ms = $call.operations.throttle_time_ms();
+        response
+    }};
+}
+
 /// Defines [`APIS`] and the functions that decode and serve their requests. Each line has the request, its
 /// kind, its versions, its limits in bytes and entries, and the function that answers it. Produce and Fetch encode
 /// or decode by themselves, and the session answers greetings.
@@ -117,8 +131,8 @@ macro_rules! apis {
     ($($Request:ident, $kind:ident, $versions:expr, $bytes:expr, $entries:expr, $serve:path;)+) => {
         /// All APIs that are served.
         pub static APIS: &[Api] = &[
-            Api::of::<wire::ProduceRequest>(Kind::Produce, 3..=12, MAX_PRODUCE_BYTES, ENTRIES),
-            Api::of::<wire::FetchRequest>(Kind::Fetch, 4..=12, MIB, ENTRIES),
+            Api::of::<wire::ProduceRequest>(Kind::Produce, 3..=13, MAX_PRODUCE_BYTES, ENTRIES),
+            Api::of::<wire::FetchRequest>(Kind::Fetch, 4..=18, MIB, ENTRIES),
             Api::of::<wire::SaslHandshakeRequest>(Kind::Greeting, 0..=1, MAX_GREETING_BYTES, ENTRIES),
             Api::of::<wire::ApiVersionsRequest>(Kind::Greeting, 0..=5, MAX_GREETING_BYTES, ENTRIES),
             Api::of::<wire::SaslAuthenticateRequest>(Kind::Greeting, 0..=2, MAX_GREETING_BYTES, ENTRIES),
@@ -130,9 +144,8 @@ macro_rules! apis {
             $(if call.header.api.key == wire::$Request::API_KEY.value() {
                 let request: wire::$Request = decode(&call.header, body)?;
                 return Ok(Box::pin(async move {
-                    let mut response = $serve(&call, request).await;
-                    response.throttle_time_ms = call.operations.throttle_time_ms();
-                    call.header.respond(&response)
+                    let response = $serve(&call, request).await;
+                    call.header.respond(&with_throttle_time!($Request, response, call))
                 }));
             })+
             let request = decode(&call.header, body)?;
@@ -157,11 +170,11 @@ macro_rules! apis {
 }
 
 apis! {
-    ListOffsetsRequest, Call, 1..=7, MIB, ENTRIES, offsets::list;
-    MetadataRequest, Call, 0..=12, MIB, 10 * ENTRIES, cluster::metadata;
-    OffsetCommitRequest, Member, 2..=9, MIB, ENTRIES, groups::commit_offsets;
-    OffsetFetchRequest, Member, 1..=9, MIB, ENTRIES, groups::fetch_offsets;
-    FindCoordinatorRequest, Member, 0..=4, MIB, ENTRIES, cluster::find_coordinator;
+    ListOffsetsRequest, Call, 1..=11, MIB, ENTRIES, offsets::list;
+    MetadataRequest, Call, 0..=13, MIB, 10 * ENTRIES, cluster::metadata;
+    OffsetCommitRequest, Member, 2..=10, MIB, ENTRIES, groups::commit_offsets;
+    OffsetFetchRequest, Member, 1..=10, MIB, ENTRIES, groups::fetch_offsets;
+    FindCoordinatorRequest, Member, 0..=6, MIB, ENTRIES, cluster::find_coordinator;
     JoinGroupRequest, Member, 0..=9, 8 * MIB, ENTRIES, groups::join;
     HeartbeatRequest, Member, 0..=4, MIB, ENTRIES, groups::heartbeat;
     LeaveGroupRequest, Member, 0..=5, MIB, ENTRIES, groups::leave;
@@ -175,7 +188,7 @@ apis! {
     OffsetForLeaderEpochRequest, Call, 2..=4, MIB, ENTRIES, offsets::for_leader_epoch;
     DescribeConfigsRequest, Call, 1..=4, MIB, ENTRIES, topics::describe_configs;
     AlterConfigsRequest, Call, 0..=2, MIB, ENTRIES, topics::replace_configs;
-    DescribeLogDirsRequest, Call, 1..=4, MIB, ENTRIES, cluster::describe_log_dirs;
+    DescribeLogDirsRequest, Call, 1..=5, MIB, ENTRIES, replicas::describe_log_dirs;
     CreatePartitionsRequest, Call, 0..=3, MIB, ENTRIES, topics::add_partitions;
     DeleteGroupsRequest, Call, 0..=3, MIB, ENTRIES, groups::delete;
     IncrementalAlterConfigsRequest, Call, 0..=1, MIB, ENTRIES, topics::alter_configs;
@@ -183,14 +196,25 @@ apis! {
     DescribeClusterRequest, Call, 0..=2, MIB, ENTRIES, cluster::describe;
     ConsumerGroupHeartbeatRequest, Member, 0..=1, MIB, ENTRIES, groups::consumer_heartbeat;
     ConsumerGroupDescribeRequest, Call, 0..=1, MIB, ENTRIES, groups::describe_consumers;
+    ListConfigResourcesRequest, Call, 0..=1, MIB, ENTRIES, topics::list_config_resources;
+    DescribeTopicPartitionsRequest, Call, 0..=0, MIB, ENTRIES, cluster::describe_partitions;
 
-    AddPartitionsToTxnRequest, Call, 0..=3, MIB, ENTRIES, transactions::add_partitions;
+    AlterReplicaLogDirsRequest, Call, 1..=2, MIB, ENTRIES, replicas::alter_log_dirs;
+    ElectLeadersRequest, Call, 0..=2, MIB, ENTRIES, replicas::elect_leaders;
+    AlterPartitionReassignmentsRequest, Call, 0..=1, MIB, ENTRIES, replicas::reassign;
+    ListPartitionReassignmentsRequest, Call, 0..=0, MIB, ENTRIES, replicas::list_reassignments;
+    DescribeQuorumRequest, Call, 0..=2, MIB, ENTRIES, quorum::describe;
+    UnregisterBrokerRequest, Call, 0..=0, MIB, ENTRIES, quorum::unregister_broker;
+    AddRaftVoterRequest, Call, 0..=1, MIB, ENTRIES, quorum::add_voter;
+    RemoveRaftVoterRequest, Call, 0..=0, MIB, ENTRIES, quorum::remove_voter;
+
+    AddPartitionsToTxnRequest, Call, 0..=5, MIB, ENTRIES, transactions::add_partitions;
     AddOffsetsToTxnRequest, Call, 0..=4, MIB, ENTRIES, transactions::add_group;
     EndTxnRequest, Call, 0..=5, MIB, ENTRIES, transactions::end;
     TxnOffsetCommitRequest, Call, 0..=5, MIB, ENTRIES, transactions::commit_offsets;
     DescribeProducersRequest, Call, 0..=0, MIB, ENTRIES, transactions::describe_producers;
     DescribeTransactionsRequest, Call, 0..=0, MIB, ENTRIES / 10, transactions::describe;
-    ListTransactionsRequest, Call, 0..=1, MIB, ENTRIES, transactions::list;
+    ListTransactionsRequest, Call, 0..=2, MIB, ENTRIES, transactions::list;
 
     DescribeAclsRequest, Call, 1..=3, MIB, ENTRIES, access::describe_acls;
     CreateAclsRequest, Call, 1..=3, MIB, ENTRIES, access::create_acls;
@@ -199,6 +223,10 @@ apis! {
     AlterClientQuotasRequest, Call, 0..=1, MIB, ENTRIES / 10, access::alter_quotas;
     DescribeUserScramCredentialsRequest, Call, 0..=0, MIB, ENTRIES, access::describe_users;
     AlterUserScramCredentialsRequest, Call, 0..=0, MIB, ENTRIES / 10, access::alter_users;
+    CreateDelegationTokenRequest, Call, 1..=3, MIB, ENTRIES, access::create_token;
+    RenewDelegationTokenRequest, Call, 1..=2, MIB, ENTRIES, access::renew_token;
+    ExpireDelegationTokenRequest, Call, 1..=2, MIB, ENTRIES, access::expire_token;
+    DescribeDelegationTokenRequest, Call, 1..=3, MIB, ENTRIES, access::describe_tokens;
 }
 
 /// Decodes a body. Kafka ignores bytes after it, and some clients send such bytes.
@@ -210,6 +238,13 @@ fn announce(api: &Api) -> Announced {
     // librdkafka before 2.11.1 does not compress unless Produce is announced from version 0 (KAFKA-18659).
     let min_version = if api.key == PRODUCE { 0 } else { *api.versions.start() };
     message!(Announced { api_key: api.key, min_version, max_version: *api.versions.end() })
+}
+
+/// Whether Kafka accepts a text as the name or the version of a client's software.
+fn is_software(text: &str) -> bool {
+    let is_plain = |character: char| character.is_ascii_alphanumeric();
+    let is_inner = |character: char| is_plain(character) || matches!(character, '-' | '.');
+    text.starts_with(is_plain) && text.ends_with(is_plain) && text.chars().all(is_inner)
 }
 
 /// Answers ApiVersions. `has_transactions`: the cluster's feature level allows them.
@@ -228,6 +263,11 @@ pub(crate) fn api_versions(
         }));
     }
     let request: wire::ApiVersionsRequest = decode(header, body)?;
+    if header.version >= 3
+        && !(is_software(&request.client_software_name) && is_software(&request.client_software_version))
+    {
+        return header.respond(&message!(wire::ApiVersionsResponse { error_code: codes::INVALID_REQUEST }));
+    }
     // A client can name whom it expects here, because another broker may have got this address.
     let mut is_another = request.node_id >= 0 && request.node_id != settings.me.get();
     is_another |= request.cluster_id.is_some_and(|id| id.as_str() != &*settings.cluster_id.0);

@@ -1,23 +1,24 @@
-//! Brokers and where topics are: Metadata, DescribeCluster, FindCoordinator and DescribeLogDirs.
+//! Brokers and where topics are: Metadata, DescribeTopicPartitions, DescribeCluster and FindCoordinator.
 
 use crate::access::authorized_operations;
 use crate::codes;
-use crate::operations::LogDirectory;
+use crate::names::name_of;
 use crate::session::Call;
 use kafka_wire::describe_cluster_response::DescribeClusterBroker;
-use kafka_wire::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+use kafka_wire::describe_topic_partitions_response::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use kafka_wire::find_coordinator_response::Coordinator;
 use kafka_wire::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_wire::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
+    DescribeClusterRequest, DescribeClusterResponse, DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
+    MetadataResponse,
 };
 use kafka_wire_core::{StrBytes, Uuid};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::Endpoint;
@@ -30,8 +31,41 @@ const MAX_AUTO_CREATED: usize = 100;
 /// The most topics that one operation may name.
 pub(crate) const MAX_TOPICS: usize = 1_000;
 
-/// Describes these topics, or all. The answer also has the brokers.
+/// The most partitions in an answer of DescribeTopicPartitions. It is Kafka's `max.request.partition.size.limit`.
+const MAX_DESCRIBED_PARTITIONS: i32 = 2_000;
+
+/// Describes these topics, or all. The answer also has the brokers. A topic that is set aside has no leader.
 pub(crate) async fn look_up(call: &Call, names: Option<&[String]>) -> Result<v1::MetadataResponse, ApiError> {
+    let mut found = look_up_existing(call, names).await?;
+    if names.is_some() && !found.topics.iter().any(is_unknown) {
+        return Ok(found);
+    }
+    let set_aside = call.operations.set_aside_topics().await;
+    let unavailable = |name: &String| v1::DescribeTopicResult {
+        name: name.clone(),
+        error: Some(ApiError::new(ErrorCode::LeaderNotAvailable, "the topic is set aside").to_proto()),
+        ..Default::default()
+    };
+    for result in found.topics.iter_mut().filter(|one| is_unknown(one) && set_aside.contains_key(&one.name)) {
+        *result = unavailable(&result.name);
+    }
+    if names.is_none() {
+        let is_listed = |name: &String| {
+            call.operations.may(Operation::Describe, Resource::topic(name))
+                && found.topics.iter().all(|one| one.name != *name)
+        };
+        let more = Vec::from_iter(set_aside.keys().filter(|name| is_listed(name)).map(unavailable));
+        found.topics.extend(more);
+    }
+    Ok(found)
+}
+
+/// Whether the result says that its topic does not exist.
+pub(crate) fn is_unknown(result: &v1::DescribeTopicResult) -> bool {
+    codes::outcome(result.error.as_ref()).is_err_and(|error| error.code == ErrorCode::UnknownTopic)
+}
+
+async fn look_up_existing(call: &Call, names: Option<&[String]>) -> Result<v1::MetadataResponse, ApiError> {
     let ask = |topics: &[String]| call.operations.metadata(v1::MetadataRequest { topics: topics.to_vec() });
     let Some(names) = names else {
         // The operation describes internal topics only if they are named.
@@ -174,11 +208,8 @@ fn controller(live: &[MetadataResponseBroker]) -> i32 {
 /// Creates the topics that do not exist. Returns the codes of those that cannot be created; `None` if no topic
 /// is missing.
 async fn create_missing(call: &Call, results: &[v1::DescribeTopicResult]) -> Option<BTreeMap<String, i16>> {
-    let is_missing = |result: &&v1::DescribeTopicResult| {
-        let is_unknown =
-            codes::outcome(result.error.as_ref()).is_err_and(|error| error.code == ErrorCode::UnknownTopic);
-        is_unknown && TopicName::new(&result.name).is_ok()
-    };
+    let is_missing =
+        |result: &&v1::DescribeTopicResult| is_unknown(result) && TopicName::new(&result.name).is_ok();
     let missing = results.iter().filter(is_missing).take(MAX_AUTO_CREATED);
     let missing = Vec::from_iter(
         missing.map(|result| v1::NewTopic { name: result.name.clone(), ..Default::default() }),
@@ -200,26 +231,94 @@ async fn create_missing(call: &Call, results: &[v1::DescribeTopicResult]) -> Opt
     Some(created.into_iter().filter_map(|(name, created)| Some((name, code(created.err()?)))).collect())
 }
 
-async fn by_id(
-    call: &Call,
-    cluster: &Cluster<'_>,
-    mut ids: BTreeSet<[u8; 16]>,
-) -> Vec<MetadataResponseTopic> {
-    let all = look_up(call, None).await.unwrap_or_default().topics;
-    let found = all
-        .iter()
-        .filter(|result| result.topic.as_ref().is_some_and(|topic| ids.remove(topic_id(topic).as_bytes())));
-    let mut topics = Vec::from_iter(found.map(|result| cluster.topic(result)));
-    // The name can be null only from version 12 on.
-    let name = (cluster.version < 12).then(StrBytes::default);
-    topics.extend(ids.into_iter().map(|id| {
-        message!(MetadataResponseTopic {
-            error_code: codes::UNKNOWN_TOPIC_ID,
-            name: name.clone(),
-            topic_id: Uuid::from_bytes(id)
-        })
-    }));
+async fn by_id(call: &Call, cluster: &Cluster<'_>, ids: BTreeSet<[u8; 16]>) -> Vec<MetadataResponseTopic> {
+    let mut topics = Vec::new();
+    for topic_id in ids.into_iter().map(Uuid::from_bytes) {
+        let name = name_of(&*call.operations, topic_id).await;
+        let error_code = match call.operations.may(Operation::Describe, Resource::topic(&name)) {
+            _ if name.is_empty() => codes::UNKNOWN_TOPIC_ID,
+            false => codes::TOPIC_AUTHORIZATION_FAILED,
+            true => {
+                let found = look_up(call, Some(&[name.to_string()])).await.unwrap_or_default();
+                topics.extend(found.topics.iter().map(|result| cluster.topic(result)));
+                continue;
+            }
+        };
+        // The name can be null only from version 12 on.
+        let name = (cluster.version < 12).then(StrBytes::default);
+        topics.push(message!(MetadataResponseTopic { error_code, name, topic_id }));
+    }
     topics
+}
+
+/// DescribeTopicPartitions: like Metadata, but in pages.
+pub(crate) async fn describe_partitions(
+    call: &Call,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
+    let names = BTreeSet::from_iter(request.topics.iter().map(|topic| topic.name.to_string()));
+    let start = request.cursor.as_ref().map_or(("", 0), |at| (&*at.topic_name, at.partition_index));
+    let refuse = |error_code| {
+        let topics = request.topics.iter().map(|topic| {
+            message!(DescribeTopicPartitionsResponseTopic { name: Some(topic.name.clone()), error_code })
+        });
+        message!(DescribeTopicPartitionsResponse { topics: topics.collect() })
+    };
+    if request.cursor.is_some() && (start.1 < 0 || !(names.is_empty() || names.contains(start.0))) {
+        return refuse(codes::INVALID_REQUEST);
+    }
+    let names = Vec::from_iter(names);
+    let mut found = match look_up(call, (!names.is_empty()).then_some(&names[..])).await {
+        Ok(found) => found,
+        Err(error) => return refuse(codes::of_topic(&error)),
+    };
+    found.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    let cluster = Cluster { version: i16::MAX, live: live(call, &found.brokers), brokers: &found.brokers };
+    let mut room = request.response_partition_limit.clamp(1, MAX_DESCRIBED_PARTITIONS);
+    let mut response = DescribeTopicPartitionsResponse::default();
+    let cursor =
+        |topic: &str, partition_index| Some(message!(Cursor { topic_name: topic.into(), partition_index }));
+    for result in found.topics.iter().filter(|result| *result.name >= *start.0) {
+        if room == 0 {
+            response.next_cursor = response.next_cursor.or_else(|| cursor(&result.name, 0));
+            break;
+        }
+        let MetadataResponseTopic { error_code, name, topic_id, is_internal, .. } = cluster.topic(result);
+        let mut partitions = Vec::new();
+        let all = result.topic.iter().flat_map(|topic| &topic.partitions);
+        for partition in all.filter(|one| (&*result.name, one.partition) >= start) {
+            if room == 0 {
+                response.next_cursor = cursor(&result.name, partition.partition);
+                break;
+            }
+            room -= 1;
+            let known = cluster.partition(partition);
+            partitions.push(message!(DescribeTopicPartitionsResponsePartition {
+                partition_index: known.partition_index,
+                leader_id: known.leader_id,
+                leader_epoch: known.leader_epoch,
+                replica_nodes: known.replica_nodes,
+                isr_nodes: known.isr_nodes,
+                eligible_leader_replicas: Some(partition.eligible_leader_replicas.clone()),
+                last_known_elr: Some(Vec::new()),
+                offline_replicas: known.offline_replicas,
+            }));
+        }
+        let is_visible = error_code != codes::TOPIC_AUTHORIZATION_FAILED;
+        response.topics.push(message!(DescribeTopicPartitionsResponseTopic {
+            topic_authorized_operations: authorized_operations(
+                call,
+                is_visible,
+                Resource::topic(&result.name)
+            ),
+            error_code,
+            name,
+            topic_id,
+            is_internal,
+            partitions,
+        }));
+    }
+    response
 }
 
 /// The brokers, for the description of topics in one version of Metadata.
@@ -235,6 +334,7 @@ impl Cluster<'_> {
         let Some(topic) = &result.topic else {
             let error_code = match codes::outcome(result.error.as_ref()) {
                 _ if TopicName::new(&result.name).is_err() => codes::INVALID_TOPIC_EXCEPTION,
+                Err(error) if error.code == ErrorCode::LeaderNotAvailable => codes::LEADER_NOT_AVAILABLE,
                 outcome => codes::of(&outcome, codes::of_topic).0,
             };
             return message!(MetadataResponseTopic { name, error_code });
@@ -270,10 +370,15 @@ impl Cluster<'_> {
 
 pub(crate) async fn describe(call: &Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
     const BROKERS: i8 = 1;
+    const CONTROLLERS: i8 = 2;
     if request.endpoint_type != BROKERS {
         let error_message = text("Thalweg's controllers do not speak Kafka's protocol");
         return message!(DescribeClusterResponse {
-            error_code: codes::UNSUPPORTED_ENDPOINT_TYPE,
+            error_code: if request.endpoint_type == CONTROLLERS {
+                codes::MISMATCHED_ENDPOINT_TYPE
+            } else {
+                codes::UNSUPPORTED_ENDPOINT_TYPE
+            },
             error_message
         });
     }
@@ -343,43 +448,6 @@ pub(crate) async fn find_coordinator(
     }
     let Coordinator { node_id, host, port, error_code, error_message, .. } = find(request.key);
     message!(FindCoordinatorResponse { node_id, host, port, error_code, error_message })
-}
-
-pub(crate) async fn describe_log_dirs(
-    call: &Call,
-    request: DescribeLogDirsRequest,
-) -> DescribeLogDirsResponse {
-    let Ok(directories) = call.operations.log_directories().await else {
-        return message!(DescribeLogDirsResponse { error_code: codes::CLUSTER_AUTHORIZATION_FAILED });
-    };
-    let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index))).collect()
-    });
-    let bytes = |bytes: Option<u64>| bytes.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1);
-    let describe = |directory: &LogDirectory| {
-        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-        for (at, size) in &directory.logs {
-            let (topic, partition_index) = (at.topic.as_str(), at.partition.get());
-            if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic, partition_index))) {
-                let partition = message!(DescribeLogDirsPartition {
-                    partition_index,
-                    partition_size: bytes(Some(*size))
-                });
-                topics.entry(topic).or_default().push(partition);
-            }
-        }
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| message!(DescribeLogDirsTopic { name: name.into(), partitions }));
-        message!(DescribeLogDirsResult {
-            error_code: if directory.is_failed { codes::KAFKA_STORAGE_ERROR } else { codes::NONE },
-            log_dir: directory.path.as_str().into(),
-            topics: topics.collect(),
-            total_bytes: bytes(directory.capacity_bytes),
-            usable_bytes: bytes(directory.available_bytes),
-        })
-    };
-    message!(DescribeLogDirsResponse { results: directories.iter().map(describe).collect() })
 }
 
 #[cfg(test)]

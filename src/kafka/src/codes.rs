@@ -51,8 +51,10 @@ pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: i16 = 53;
 pub const SECURITY_DISABLED: i16 = 54;
 pub const OPERATION_NOT_ATTEMPTED: i16 = 55;
 pub const KAFKA_STORAGE_ERROR: i16 = 56;
+pub const LOG_DIR_NOT_FOUND: i16 = 57;
 pub const SASL_AUTHENTICATION_FAILED: i16 = 58;
 pub const UNKNOWN_PRODUCER_ID: i16 = 59;
+pub const DELEGATION_TOKEN_AUTH_DISABLED: i16 = 61;
 pub const NON_EMPTY_GROUP: i16 = 68;
 pub const GROUP_ID_NOT_FOUND: i16 = 69;
 pub const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
@@ -62,8 +64,13 @@ pub const UNKNOWN_LEADER_EPOCH: i16 = 75;
 pub const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
 pub const OFFSET_NOT_AVAILABLE: i16 = 78;
 pub const MEMBER_ID_REQUIRED: i16 = 79;
+pub const PREFERRED_LEADER_NOT_AVAILABLE: i16 = 80;
 pub const GROUP_MAX_SIZE_REACHED: i16 = 81;
 pub const FENCED_INSTANCE_ID: i16 = 82;
+pub const ELIGIBLE_LEADERS_NOT_AVAILABLE: i16 = 83;
+pub const ELECTION_NOT_NEEDED: i16 = 84;
+pub const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
+pub const GROUP_SUBSCRIBED_TO_TOPIC: i16 = 86;
 pub const INVALID_RECORD: i16 = 87;
 pub const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 pub const PRODUCER_FENCED: i16 = 90;
@@ -71,12 +78,16 @@ pub const RESOURCE_NOT_FOUND: i16 = 91;
 pub const DUPLICATE_RESOURCE: i16 = 92;
 pub const UNACCEPTABLE_CREDENTIAL: i16 = 93;
 pub const UNKNOWN_TOPIC_ID: i16 = 100;
+pub const BROKER_ID_NOT_REGISTERED: i16 = 102;
+pub const INCONSISTENT_CLUSTER_ID: i16 = 104;
 pub const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 pub const FENCED_MEMBER_EPOCH: i16 = 110;
 pub const UNRELEASED_INSTANCE_ID: i16 = 111;
 pub const UNSUPPORTED_ASSIGNOR: i16 = 112;
 pub const STALE_MEMBER_EPOCH: i16 = 113;
+pub const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
+pub const TRANSACTION_ABORTABLE: i16 = 120;
 pub const INVALID_REGULAR_EXPRESSION: i16 = 128;
 pub const REBOOTSTRAP_REQUIRED: i16 = 129;
 
@@ -161,6 +172,7 @@ pub fn of_group(error: &ApiError) -> i16 {
         (E::FencedMemberEpoch | E::StaleMemberEpoch, _) => STALE_MEMBER_EPOCH,
         (E::FencedInstance, _) => FENCED_INSTANCE_ID,
         (E::UnknownGroup, _) => GROUP_ID_NOT_FOUND,
+        (E::GroupNotEmpty, "topic") => GROUP_SUBSCRIBED_TO_TOPIC,
         (E::GroupNotEmpty, _) => NON_EMPTY_GROUP,
         (E::PermissionDenied, _) => GROUP_AUTHORIZATION_FAILED,
         (E::InvalidRequest, "group_id" | "group_ids") => INVALID_GROUP_ID,
@@ -197,6 +209,7 @@ pub fn of_cluster(error: &ApiError) -> i16 {
     match error.code {
         E::PermissionDenied => CLUSTER_AUTHORIZATION_FAILED,
         E::IncompatibleFeatureLevel => INVALID_REQUEST,
+        E::UnknownBroker => BROKER_ID_NOT_REGISTERED,
         _ => of_topic(error),
     }
 }

@@ -3,7 +3,6 @@
 use crate::apis::Api;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_wire_core::{ApiVersion, DecodeError, DecodeLimits, Decoder, EncodeError, KafkaEncode, StrBytes};
-use thalweg_core::stored_read::Piece;
 
 /// The bytes of the length before each frame.
 pub(crate) const LEN_BYTES: usize = 4;
@@ -150,13 +149,13 @@ impl Header {
 }
 
 /// A response as the pieces to send, in order. Empty if the request has no answer.
-pub type Response = Vec<Piece>;
+pub type Response = Vec<Bytes>;
 
 /// Builds a response from encoded fields and from records that are not copied.
 pub(crate) struct ResponseWriter {
     /// The piece with the length, which is known last.
     first: Option<BytesMut>,
-    later: Vec<Piece>,
+    later: Vec<Bytes>,
     /// The piece that fields are added to.
     pub(crate) open: BytesMut,
 }
@@ -166,15 +165,15 @@ const COPY_BELOW: usize = 1024;
 
 impl ResponseWriter {
     /// Adds bytes, and does not copy many.
-    pub(crate) fn put_shared(&mut self, piece: Piece) {
-        if let Some(bytes) = piece.in_memory().filter(|bytes| bytes.len() < COPY_BELOW) {
-            return self.open.put_slice(bytes);
+    pub(crate) fn put_shared(&mut self, piece: Bytes) {
+        if piece.len() < COPY_BELOW {
+            return self.open.put_slice(&piece);
         }
         let fields = self.open.split();
         match self.first {
             None => self.first = Some(fields),
             Some(_) if fields.is_empty() => {}
-            Some(_) => self.later.push(Piece::Memory(fields.freeze())),
+            Some(_) => self.later.push(fields.freeze()),
         }
         self.later.push(piece);
     }
@@ -182,12 +181,12 @@ impl ResponseWriter {
     /// Sets the length, and returns the pieces.
     pub(crate) fn finish(mut self) -> Result<Response, ProtocolError> {
         let mut first = self.first.unwrap_or_else(|| self.open.split());
-        self.later.extend(Some(self.open.freeze()).filter(|last| !last.is_empty()).map(Piece::Memory));
-        let len = first.len() - LEN_BYTES + self.later.iter().map(Piece::size).sum::<usize>();
+        self.later.extend(Some(self.open.freeze()).filter(|last| !last.is_empty()));
+        let len = first.len() - LEN_BYTES + self.later.iter().map(Bytes::len).sum::<usize>();
         let len =
             i32::try_from(len).map_err(|_| ProtocolError::Unencodable("it exceeds 2 GiB".to_owned()))?;
         first[..LEN_BYTES].copy_from_slice(&len.to_be_bytes());
-        self.later.insert(0, Piece::Memory(first.freeze()));
+        self.later.insert(0, first.freeze());
         Ok(self.later)
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::codes;
 use crate::fetch::{READ_COMMITTED, known_epoch};
+use crate::names::unless_set_aside;
 use crate::session::Call;
+use crate::topics::repeated;
 use kafka_wire::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_wire::list_offsets_request::ListOffsetsPartition;
 use kafka_wire::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -13,7 +15,7 @@ use kafka_wire::{
 };
 use std::collections::HashMap;
 use thalweg_core::access::Operation;
-use thalweg_core::{ErrorCode, LeaderEpoch, TopicName};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicName};
 use thalweg_proto::{ApiError, v1};
 
 /// Which of a request's partitions an operation may get. It would refuse the whole request for one that cannot exist,
@@ -83,106 +85,139 @@ impl<T> ByPartition<T> {
     }
 }
 
+/// The epoch in which a client believes the broker to lead. -1 means that it knows none.
+fn current_epoch(epoch: i32) -> Option<i32> {
+    Some(epoch).filter(|epoch| *epoch != -1)
+}
+
+// The values of a timestamp that ask for a special offset.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// What a timestamp asks for in a version of ListOffsets. `None` if that version does not know it.
+fn spec(timestamp: i64, version: i16) -> Option<v1::OffsetSpec> {
+    match (timestamp, version) {
+        (0.., _) => Some(v1::OffsetSpec::Timestamp),
+        (EARLIEST, _) | (EARLIEST_LOCAL, 8..) => Some(v1::OffsetSpec::Earliest),
+        (MAX_TIMESTAMP, 7..) => Some(v1::OffsetSpec::MaxTimestamp),
+        (LATEST, _) | (LATEST_TIERED, 9..) | (EARLIEST_PENDING_UPLOAD, 11..) => Some(v1::OffsetSpec::Latest),
+        _ => None,
+    }
+}
+
 pub(crate) async fn list(call: &Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let admitted = Admitted::new(call, Operation::Describe, request.topics.iter().map(|topic| &*topic.name));
-    let wanted = request.topics.iter().flat_map(|topic| {
-        let possible = topic.partitions.iter().filter(|one| admitted.has(&topic.name, one.partition_index));
-        possible.map(|wanted| v1::ListOffsetsPartition {
-            topic: topic.name.to_string(),
+    let all =
+        || request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one)));
+    let repeated = repeated(all().map(|(topic, wanted)| (topic, wanted.partition_index)));
+    let check =
+        |topic: &str, wanted: &ListOffsetsPartition| match admitted.refusal(topic, wanted.partition_index) {
+            Some(code) => Err(code),
+            None if repeated.contains(&(topic, wanted.partition_index)) => Err(codes::INVALID_REQUEST),
+            None => spec(wanted.timestamp, call.header.version).ok_or(codes::UNSUPPORTED_VERSION),
+        };
+    let partitions = Vec::from_iter(all().filter_map(|(topic, wanted)| {
+        Some(v1::ListOffsetsPartition {
+            spec: check(topic, wanted).ok()?.into(),
+            topic: topic.to_owned(),
             partition: wanted.partition_index,
-            spec: match wanted.timestamp {
-                -1 => v1::OffsetSpec::Latest,
-                -2 => v1::OffsetSpec::Earliest,
-                -3 => v1::OffsetSpec::MaxTimestamp,
-                _ => v1::OffsetSpec::Timestamp,
-            }
-            .into(),
             timestamp_ms: wanted.timestamp,
             min_leader_epoch: known_epoch(wanted.current_leader_epoch),
             ..Default::default()
         })
-    });
+    }));
+    let named = Vec::from_iter(partitions.iter().map(|one| (&*one.topic, one.partition)));
+    call.operations.wait_until_readable(&named).await;
     let isolation = match request.isolation_level {
         READ_COMMITTED => v1::IsolationLevel::ReadCommitted,
         _ => v1::IsolationLevel::ReadUncommitted,
     };
     let answer = call.operations.list_offsets(v1::ListOffsetsRequest {
-        partitions: wanted.collect(),
+        partitions,
         isolation_level: isolation.into(),
         routing: v1::Routing::LeaderOnly.into(),
     });
     let results = ByPartition::new(answer.await.map(|answer| answer.results), |result| {
         (result.topic.clone(), result.partition, result.error.clone(), result)
     });
-    let topics = request.topics.iter().map(|topic| {
-        let found = |wanted: &ListOffsetsPartition| match admitted
-            .refusal(&topic.name, wanted.partition_index)
-        {
-            Some(error_code) => {
-                message!(ListOffsetsPartitionResponse { partition_index: wanted.partition_index, error_code })
-            }
-            None => offset(call.header.version, (&topic.name, wanted), &results),
-        };
-        message!(ListOffsetsTopicResponse {
-            name: topic.name.clone(),
-            partitions: topic.partitions.iter().map(found).collect()
-        })
-    });
-    message!(ListOffsetsResponse { topics: topics.collect() })
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for wanted in &topic.partitions {
+            let found = check(&topic.name, wanted).and_then(|_| offset(call, &topic.name, wanted, &results));
+            let error_code = found.as_ref().map_or_else(|code| *code, |_| codes::NONE);
+            let mut answer = found.unwrap_or_default();
+            answer.partition_index = wanted.partition_index;
+            answer.error_code = unless_set_aside(&*call.operations, &topic.name, error_code).await;
+            partitions.push(answer);
+        }
+        topics.push(message!(ListOffsetsTopicResponse { name: topic.name.clone(), partitions }));
+    }
+    message!(ListOffsetsResponse { topics })
 }
 
+/// The offset that was found for a partition, or the error code.
 fn offset(
-    version: i16,
-    (topic, wanted): (&str, &ListOffsetsPartition),
+    call: &Call,
+    topic: &str,
+    wanted: &ListOffsetsPartition,
     results: &ByPartition<v1::ListOffsetsResult>,
-) -> ListOffsetsPartitionResponse {
-    let partition_index = wanted.partition_index;
-    let error_code = match results.get(topic, partition_index) {
-        // Later versions ask for offsets of tiered storage with other negative values.
-        _ if wanted.timestamp < -3 => codes::UNSUPPORTED_VERSION,
-        Ok(Some(found)) if (0..found.leader_epoch).contains(&wanted.current_leader_epoch) => {
-            codes::FENCED_LEADER_EPOCH
-        }
-        Ok(Some(found)) => {
-            return message!(ListOffsetsPartitionResponse {
-                partition_index,
-                timestamp: found.timestamp_ms,
-                offset: found.offset,
-                leader_epoch: if version >= 4 && found.offset >= 0 { found.leader_epoch } else { -1 },
-            });
-        }
-        Ok(None) => codes::NOT_LEADER_OR_FOLLOWER,
-        Err(error) if error.code == ErrorCode::OffsetNotAvailable && version < 5 => {
-            codes::LEADER_NOT_AVAILABLE
-        }
-        Err(error) => codes::of_read(error),
+) -> Result<ListOffsetsPartitionResponse, i16> {
+    let (version, partition) = (call.header.version, wanted.partition_index);
+    let found = results.get(topic, partition).map_err(|error| match error.code {
+        ErrorCode::OffsetNotAvailable if version < 5 => codes::LEADER_NOT_AVAILABLE,
+        _ => codes::of_read(error),
+    })?;
+    let found = found.ok_or(codes::NOT_LEADER_OR_FOLLOWER)?;
+    if current_epoch(wanted.current_leader_epoch).is_some_and(|epoch| epoch < found.leader_epoch) {
+        return Err(codes::FENCED_LEADER_EPOCH);
+    }
+    if found.offset < 0 || matches!(wanted.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
+        return Ok(ListOffsetsPartitionResponse::default());
+    }
+    // Clients order positions by their epochs first, so an old record must have its own.
+    let of_record = || call.operations.epoch_of_record(topic, partition, Offset(found.offset));
+    let leader_epoch = match wanted.timestamp {
+        _ if version < 4 => -1,
+        LATEST => found.leader_epoch,
+        _ => of_record().map_or(found.leader_epoch, LeaderEpoch::get),
     };
-    message!(ListOffsetsPartitionResponse { partition_index, error_code })
+    Ok(message!(ListOffsetsPartitionResponse {
+        timestamp: found.timestamp_ms,
+        offset: found.offset,
+        leader_epoch
+    }))
 }
 
 pub(crate) async fn for_leader_epoch(
     call: &Call,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let topics = request.topics.into_iter().map(|topic| {
-        let ends = topic.partitions.iter().map(|wanted| {
-            let (partition, current) = (wanted.partition, known_epoch(wanted.current_leader_epoch));
-            match call.operations.epoch_end(
-                &topic.topic,
-                partition,
-                current,
-                LeaderEpoch(wanted.leader_epoch),
-            ) {
+    let (operations, mut topics) = (&*call.operations, Vec::new());
+    for topic in request.topics {
+        let mut partitions = Vec::new();
+        for wanted in &topic.partitions {
+            let (partition, current) = (wanted.partition, current_epoch(wanted.current_leader_epoch));
+            let found =
+                operations.epoch_end(&topic.topic, partition, current, LeaderEpoch(wanted.leader_epoch));
+            partitions.push(match found {
                 Ok(Some((epoch, end))) => {
                     message!(EpochEndOffset { partition, leader_epoch: epoch.get(), end_offset: end.get() })
                 }
                 Ok(None) => message!(EpochEndOffset { partition }),
-                Err(error) => message!(EpochEndOffset { partition, error_code: codes::of_read(&error) }),
-            }
-        });
-        message!(OffsetForLeaderTopicResult { partitions: ends.collect(), topic: topic.topic })
-    });
-    message!(OffsetForLeaderEpochResponse { topics: topics.collect() })
+                Err(error) => {
+                    let error_code = unless_set_aside(operations, &topic.topic, codes::of_read(&error)).await;
+                    message!(EpochEndOffset { partition, error_code })
+                }
+            });
+        }
+        topics.push(message!(OffsetForLeaderTopicResult { partitions, topic: topic.topic }));
+    }
+    message!(OffsetForLeaderEpochResponse { topics })
 }
 
 pub(crate) async fn delete_records(call: &Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -195,12 +230,12 @@ pub(crate) async fn delete_records(call: &Call, request: DeleteRecordsRequest) -
             before_offset: wanted.offset,
         })
     });
+    let partitions = Vec::from_iter(wanted);
+    let named = Vec::from_iter(partitions.iter().map(|one| (&*one.topic, one.partition)));
+    call.operations.wait_until_readable(&named).await;
     let routing = v1::Routing::LeaderOnly.into();
-    let answer = call.operations.delete_records(v1::DeleteRecordsRequest {
-        partitions: wanted.collect(),
-        routing,
-        force: false,
-    });
+    let answer =
+        call.operations.delete_records(v1::DeleteRecordsRequest { partitions, routing, force: false });
     let results = ByPartition::new(answer.await.map(|answer| answer.results), |result| {
         (result.topic, result.partition, result.error, result.log_start_offset)
     });

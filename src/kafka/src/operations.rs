@@ -1,12 +1,14 @@
 //! [`Operations`]: what this front end needs from a broker.
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
+use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
 use thalweg_core::stored_read::{StoredFetch, StoredPartition};
-use thalweg_core::transaction::TransactionalWrite;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicPartition};
+use thalweg_core::topic_changes::SetAsideTopics;
+use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
@@ -54,6 +56,12 @@ macro_rules! with_api_operations {
             delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
             describe_configs(DescribeConfigsRequest) -> DescribeConfigsResponse;
             alter_configs(AlterConfigsRequest) -> AlterConfigsResponse;
+            elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse;
+            reassign_partitions(ReassignPartitionsRequest) -> ReassignPartitionsResponse;
+            list_reassignments(ListReassignmentsRequest) -> ListReassignmentsResponse;
+            unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
+            add_voter(AddVoterRequest) -> AddVoterResponse;
+            remove_voter(RemoveVoterRequest) -> RemoveVoterResponse;
             heartbeat(HeartbeatRequest) -> HeartbeatResponse;
             commit_offsets(CommitOffsetsRequest) -> CommitOffsetsResponse;
             fetch_offsets(FetchOffsetsRequest) -> FetchOffsetsResponse;
@@ -65,7 +73,6 @@ macro_rules! with_api_operations {
             end_in_epoch(EndTransactionRequest) -> EndTransactionResponse;
             list_transactions(ListTransactionsRequest) -> ListTransactionsResponse;
             describe_transactions(DescribeTransactionsRequest) -> DescribeTransactionsResponse;
-            describe_producers(DescribeProducersRequest) -> DescribeProducersResponse;
             add_access_rules(AddAccessRulesRequest) -> AddAccessRulesResponse;
             remove_access_rules(RemoveAccessRulesRequest) -> RemoveAccessRulesResponse;
             list_access_rules(ListAccessRulesRequest) -> ListAccessRulesResponse;
@@ -93,11 +100,31 @@ pub trait Operations: Send + Sync {
     /// the caller waits for the in-sync replicas for at most that time.
     fn append(
         &self,
-        topic: &str,
-        partition: i32,
-        batch: Bytes,
+        batch: BatchToWrite<'_>,
         replicated_within: Option<Duration>,
     ) -> Result<Appended, ApiError>;
+
+    /// The records for which a topic has refused a batch, each with its index and its error.
+    fn invalid_records(&self, topic: &str, batch: &[u8]) -> Vec<(i32, ApiError)>;
+
+    /// Waits a few seconds at most until readers can see the records that `acks=1` has acknowledged, in those of the
+    /// partitions that have no other replica in sync.
+    fn wait_until_readable<'a>(&'a self, partitions: &'a [(&'a str, i32)]) -> BoxFuture<'a, ()>;
+
+    /// The leader epoch of the record at an offset, if the broker leads the partition and knows it.
+    fn epoch_of_record(&self, topic: &str, partition: i32, offset: Offset) -> Option<LeaderEpoch>;
+
+    /// The producers that the broker's replica of a partition knows, whether or not it leads.
+    fn producers_of_replica(&self, topic: &str, partition: i32) -> Result<Vec<v1::ProducerState>, ApiError>;
+
+    /// The name of the topic with this id. No right is checked.
+    fn topic_name(&self, id: TopicId) -> Option<String>;
+
+    /// The topics that are set aside. No right is checked.
+    fn set_aside_topics(&self) -> BoxFuture<'_, Arc<SetAsideTopics>>;
+
+    /// Describes the controllers' Raft group.
+    fn describe_quorum(&self) -> Outcome<'_, internal::DescribeQuorumResponse>;
 
     /// Reads batches as they are stored. The results are in the order of the request.
     fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>>;
@@ -118,8 +145,13 @@ pub trait Operations: Send + Sync {
     /// Takes a step of a member of a classic group.
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply>;
 
+    /// The cluster's feature level.
+    fn feature_level(&self) -> u16;
+
     /// Whether the cluster's feature level allows transactions over this protocol.
-    fn has_transactions(&self) -> bool;
+    fn has_transactions(&self) -> bool {
+        self.feature_level() >= SECURE_KAFKA_LEVEL
+    }
 
     /// Adds partitions to the transaction of a transactional id, producer id and epoch: all or none. Returns for each
     /// why it cannot be added.

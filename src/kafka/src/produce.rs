@@ -3,31 +3,62 @@
 use crate::apis::Answering;
 use crate::codes;
 use crate::frame::{Header, ProtocolError};
+use crate::names::{name_of, unless_set_aside};
 use crate::operations::{Appended, Operations};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use kafka_wire::ProduceResponse;
-use kafka_wire::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use kafka_wire_core::{Decoder, StrBytes};
+use kafka_wire::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_wire_core::{Decoder, StrBytes, Uuid};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::{BatchError, BatchHeader, check_crc};
-use thalweg_core::transaction::{TransactionalBatch, TransactionalWrite};
+use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_core::{ErrorCode, ProducerId, Sequence};
 use thalweg_proto::ApiError;
 
 /// From this version on, a write adds its partitions to its transaction (KIP-890).
 const JOINING_VERSION: i16 = 12;
+/// From this version on, requests and responses name topics by their ids.
+const BY_ID: i16 = 13;
 
 /// A decoded Produce.
 pub(crate) struct ProduceRequest {
     transactional_id: Option<StrBytes>,
     acks: i16,
     timeout: Duration,
-    /// For each topic, the batch of each partition.
-    topics: Vec<(StrBytes, Vec<(i32, Bytes)>)>,
+    topics: Vec<TopicWrite>,
+}
+
+/// What a Produce has for one topic.
+struct TopicWrite {
+    name: StrBytes,
+    /// `None` if the request has names.
+    id: Option<Uuid>,
+    /// The batch of each partition.
+    batches: Vec<(i32, Bytes)>,
+}
+
+impl TopicWrite {
+    /// Why one of the batches is refused before the broker sees it, if so.
+    fn refuse(&self, batch: &[u8]) -> Option<Refusal> {
+        const FORMAT_AT: usize = 16;
+        let (code, message) = match batch.first_chunk().map(|offset| i64::from_be_bytes(*offset)) {
+            _ if self.id.is_some() && self.name.is_empty() => {
+                (codes::UNKNOWN_TOPIC_ID, "no topic has this id")
+            }
+            _ if batch.get(FORMAT_AT).is_some_and(|format| *format > 2) => {
+                (codes::CORRUPT_MESSAGE, "the batch has an unknown format")
+            }
+            Some(offset) if offset != 0 => (codes::INVALID_RECORD, "the first offset of a batch must be 0"),
+            _ => return None,
+        };
+        Some(refusal(code, Some(message.into())))
+    }
 }
 
 /// Reads the transactional id, with which the body of a Produce begins.
@@ -61,7 +92,11 @@ pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceReques
     let (acks, timeout) = (body.read_i16()?, crate::fetch::millis(body.read_i32()?));
     let (mut topics, mut partitions) = (Vec::new(), 0);
     for _ in 0..count(&mut body)? {
-        let name = if is_flexible { body.read_compact_string()? } else { body.read_string()? };
+        let (name, id) = match header.version {
+            BY_ID.. => (StrBytes::default(), Some(body.read_uuid()?)),
+            _ if is_flexible => (body.read_compact_string()?, None),
+            _ => (body.read_string()?, None),
+        };
         let (mut batches, count) = (Vec::new(), count(&mut body)?);
         partitions += count;
         if partitions > header.api.max_elements {
@@ -78,15 +113,15 @@ pub(crate) fn decode(header: &Header, mut body: Decoder) -> Result<ProduceReques
             batches.push((partition, batch.unwrap_or_default()));
         }
         end_struct(&mut body)?;
-        topics.push((name, batches));
+        topics.push(TopicWrite { name, id, batches });
     }
     Ok(ProduceRequest { transactional_id, acks, timeout, topics })
 }
 
-/// For each partition, the first batch on this connection that was refused since the last accepted one.
+/// For each partition, the last batch on this connection, if it was refused.
 ///
-/// If that was a producer's first batch, the partition does not know the producer when the next one arrives.
-/// A client must then send both again. It does so after the code 45, but may give up after 59.
+/// A partition takes any batch of a producer that it does not know. If it has just refused one, it must not take the
+/// next, or the refused one could never be stored.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedPartitions(HashMap<(u32, i32), (ProducerId, Sequence)>);
 
@@ -99,61 +134,99 @@ impl RefusedPartitions {
         (crc32c::crc32c(topic.as_bytes()), partition)
     }
 
-    /// Whether an earlier batch of the producer was refused.
-    fn follows(&self, at: (u32, i32), producer: ProducerId, sequence: Sequence) -> bool {
-        self.0.get(&at).is_some_and(|first| first.0 == producer && first.1 < sequence)
+    /// The producer and the first sequence of a batch.
+    fn stamp(batch: &[u8]) -> Option<(ProducerId, Sequence)> {
+        BatchHeader::parse(batch).ok().map(|header| (header.producer_id, header.base_sequence))
     }
 
-    /// Notes the code of a batch, and returns the one to answer with. `stamp` gives the batch's producer and
-    /// first sequence.
-    fn note(
-        &mut self,
-        (topic, partition): (&str, i32),
-        code: i16,
-        stamp: impl FnOnce() -> Option<(ProducerId, Sequence)>,
-    ) -> i16 {
-        if code == codes::NONE && self.0.is_empty() {
-            return code;
+    /// Whether a batch comes after a refused one of its producer.
+    fn follows(&self, topic: &str, partition: i32, batch: &[u8]) -> bool {
+        let refused = (!self.0.is_empty()).then(|| self.0.get(&Self::key(topic, partition))).flatten();
+        refused.zip(Self::stamp(batch)).is_some_and(|(last, next)| last.0 == next.0 && last.1 < next.1)
+    }
+
+    /// Notes whether a batch was refused.
+    fn note(&mut self, topic: &str, partition: i32, batch: &[u8], is_refused: bool) {
+        if self.0.len() >= Self::MAX {
+            self.0.clear();
         }
-        let Some((producer, sequence)) = stamp() else { return code };
-        let at = Self::key(topic, partition);
-        let follows = self.follows(at, producer, sequence);
-        match code {
-            codes::UNKNOWN_PRODUCER_ID if follows => return codes::OUT_OF_ORDER_SEQUENCE_NUMBER,
-            codes::NONE | codes::UNKNOWN_PRODUCER_ID => drop(self.0.remove(&at)),
-            _ if follows => {}
-            _ => {
-                if self.0.len() >= Self::MAX {
-                    self.0.clear();
-                }
-                self.0.insert(at, (producer, sequence));
-            }
+        match is_refused.then(|| Self::stamp(batch)).flatten() {
+            Some(stamp) => drop(self.0.insert(Self::key(topic, partition), stamp)),
+            None if self.0.is_empty() => {}
+            None => drop(self.0.remove(&Self::key(topic, partition))),
         }
-        code
     }
 }
 
-/// A code with its text.
-type Refusal = (i16, Option<StrBytes>);
+/// The answer for a batch that is refused.
+type Refusal = Box<PartitionProduceResponse>;
+
+fn refusal(error_code: i16, error_message: Option<StrBytes>) -> Refusal {
+    Box::new(message!(PartitionProduceResponse { error_code, error_message, base_offset: -1 }))
+}
 
 /// Why all batches of a request are refused, if so.
 fn refuse_all(request: &ProduceRequest, operations: &dyn Operations) -> Option<Refusal> {
     let Some(id) = &request.transactional_id else {
+        let mut batches = request.topics.iter().flat_map(|topic| &topic.batches);
+        if batches.any(|(_, batch)| {
+            BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
+        }) {
+            let message = "a batch of a transaction needs a transactional id";
+            return Some(refusal(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, Some(message.into())));
+        }
         return (!(-1..=1).contains(&request.acks))
-            .then(|| (codes::INVALID_REQUIRED_ACKS, Some("acks is 0, 1 or -1".into())));
+            .then(|| refusal(codes::INVALID_REQUIRED_ACKS, Some("acks is 0, 1 or -1".into())));
     };
     if request.acks != -1 {
-        return Some((codes::INVALID_REQUIRED_ACKS, Some("a transaction needs acks=all".into())));
+        return Some(refusal(codes::INVALID_REQUIRED_ACKS, Some("a transaction needs acks=all".into())));
     }
     if !operations.has_transactions() {
-        return Some((codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, Some(codes::NO_TRANSACTIONS.into())));
+        return Some(refusal(
+            codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            Some(codes::NO_TRANSACTIONS.into()),
+        ));
     }
     let denied = operations.check(Operation::Write, Resource::transactional_id(id)).err();
     let denied = denied.filter(|error| error.code == ErrorCode::PermissionDenied)?;
-    Some((codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::message(&denied)))
+    Some(refusal(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::message(&denied)))
 }
 
-/// Appends the batches of a request. The results are in their order.
+/// The answer for a batch that the broker has not appended.
+fn refuse_batch(
+    operations: &dyn Operations,
+    version: i16,
+    (topic, batch): (&str, &[u8]),
+    error: &ApiError,
+) -> Refusal {
+    let mut answer = refusal(codes::of_produce(error), codes::message(error));
+    match answer.error_code {
+        // Clients send the batch again after this code, which helps only if it was damaged on its way.
+        codes::INVALID_RECORD if matches!(check_crc(batch), Err(BatchError::Crc { .. })) => {
+            answer.error_code = codes::CORRUPT_MESSAGE;
+        }
+        codes::INVALID_RECORD | codes::INVALID_TIMESTAMP => {
+            for (batch_index, error) in operations.invalid_records(topic, batch) {
+                if error.code == ErrorCode::InvalidTimestamp {
+                    answer.error_code = codes::INVALID_TIMESTAMP;
+                }
+                let batch_index_error_message = codes::message(&error);
+                answer
+                    .record_errors
+                    .push(message!(BatchIndexAndErrorMessage { batch_index, batch_index_error_message }));
+            }
+        }
+        codes::INVALID_TXN_STATE if version == JOINING_VERSION - 1 => {
+            answer.error_code = codes::TRANSACTION_ABORTABLE
+        }
+        // The batch follows a refused one. After this code, all clients send both again.
+        codes::UNKNOWN_PRODUCER_ID => answer.error_code = codes::NOT_LEADER_OR_FOLLOWER,
+        _ => {}
+    }
+    answer
+}
+
+/// Appends the batches of a request, apart from those that [`TopicWrite::refuse`] refuses. The results are in their order.
 async fn append(
     request: &ProduceRequest,
     version: i16,
@@ -161,29 +234,27 @@ async fn append(
     refused: &RefusedPartitions,
 ) -> Vec<Result<Appended, ApiError>> {
     let ProduceRequest { transactional_id, acks, timeout, topics } = request;
-    let all = topics.iter().flat_map(|(topic, batches)| {
-        batches.iter().map(move |(partition, batch)| (&**topic, *partition, batch.clone()))
-    });
-    let Some(id) = transactional_id else {
-        let within = (*acks == -1).then_some(*timeout);
-        return all
-            .map(|(topic, partition, batch)| operations.append(topic, partition, batch, within))
-            .collect();
-    };
     let only_verifies = version < JOINING_VERSION;
-    let batches = Vec::from_iter(all.map(|(topic, partition, bytes)| {
-        // The sequences of such a producer never begin again. But a batch must not pass one that was refused.
-        let is_first = |header: BatchHeader| {
-            !refused.follows(
-                RefusedPartitions::key(topic, partition),
-                header.producer_id,
-                header.base_sequence,
-            )
-        };
-        let may_start_anywhere = only_verifies && BatchHeader::parse(&bytes).is_ok_and(is_first);
-        TransactionalBatch { topic, partition, bytes, may_start_anywhere }
-    }));
-    operations.append_in_transaction(TransactionalWrite { id, only_verifies, batches }, *timeout).await
+    // A producer whose writes add their partitions begins each transaction with the sequence 0.
+    let keeps_sequences = transactional_id.is_none() || only_verifies;
+    let all = topics.iter().flat_map(|topic| {
+        topic.batches.iter().filter(|(_, batch)| topic.refuse(batch).is_none()).map(
+            move |(partition, bytes)| BatchToWrite {
+                topic: &topic.name,
+                topic_id: topic.id.as_ref().map_or(&[], |id| id.as_bytes()),
+                partition: *partition,
+                bytes: bytes.clone(),
+                may_start_anywhere: keeps_sequences && !refused.follows(&topic.name, *partition, bytes),
+            },
+        )
+    });
+    match transactional_id {
+        None => all.map(|batch| operations.append(batch, (*acks == -1).then_some(*timeout))).collect(),
+        Some(id) => {
+            let write = TransactionalWrite { id, only_verifies, batches: all.collect() };
+            operations.append_in_transaction(write, *timeout).await
+        }
+    }
 }
 
 /// Appends the batches of a request. The returned future waits for their acknowledgements.
@@ -193,50 +264,54 @@ pub(crate) async fn produce(
     operations: Arc<dyn Operations>,
     refused: &mut RefusedPartitions,
 ) -> Result<Answering, ProtocolError> {
-    let request = decode(&header, body)?;
+    let mut request = decode(&header, body)?;
+    for topic in &mut request.topics {
+        if let Some(id) = topic.id {
+            topic.name = name_of(&*operations, id).await;
+        }
+    }
     let mut results = match refuse_all(&request, &*operations) {
         Some(refusal) => Err(refusal),
         None => Ok(append(&request, header.version, &*operations, refused).await.into_iter()),
     };
-    let mut outcome = |topic: &str, partition: i32, batch: Bytes| -> Result<Appended, Refusal> {
-        let appended =
-            results.as_mut().map_err(|refusal| refusal.clone())?.next().expect("each batch has a result");
-        let (code, message) = match &appended {
-            // Clients send the batch again after this code, which helps only if it was damaged on its way.
-            Err(error) if error.code == ErrorCode::CorruptBatch && is_damaged(&batch) => {
-                (codes::CORRUPT_MESSAGE, codes::message(error))
-            }
-            appended => codes::of(appended, codes::of_produce),
-        };
-        let stamp =
-            || BatchHeader::parse(&batch).ok().map(|header| (header.producer_id, header.base_sequence));
-        let code = refused.note((topic, partition), code, stamp);
-        appended.map_err(|_| (code, message))
+    let mut outcome = |topic: &TopicWrite, partition: i32, batch: &[u8]| -> Result<Appended, Refusal> {
+        let results = results.as_mut().map_err(|refusal| refusal.clone())?;
+        if let Some(refusal) = topic.refuse(batch) {
+            return Err(refusal);
+        }
+        let appended = results.next().expect("each batch has a result");
+        refused.note(&topic.name, partition, batch, appended.is_err());
+        appended.map_err(|error| refuse_batch(&*operations, header.version, (&topic.name, batch), &error))
     };
-    let ProduceRequest { acks, topics, .. } = request;
-    let mut writes = Vec::with_capacity(topics.len());
-    for (topic, batches) in topics {
-        let appended =
-            batches.into_iter().map(|(partition, batch)| (partition, outcome(&topic, partition, batch)));
-        let appended: Vec<_> = appended.collect();
-        writes.push((topic, appended));
-    }
-    if acks == 0 {
+    let writes = Vec::from_iter(request.topics.into_iter().map(|topic| {
+        let appended = topic.batches.iter().map(|(index, batch)| (*index, outcome(&topic, *index, batch)));
+        (Vec::from_iter(appended), topic.name, topic.id.unwrap_or(Uuid::ZERO))
+    }));
+    if request.acks == 0 {
         let refusal =
-            writes.iter().flat_map(|(_, appended)| appended).find_map(|(_, one)| one.as_ref().err());
-        let answer = refusal.map_or(Ok(Vec::new()), |(_, message)| {
-            Err(ProtocolError::RefusedWithoutAcks(message.clone().unwrap_or_default().into_string()))
+            writes.iter().flat_map(|(appended, ..)| appended).find_map(|(_, one)| one.as_ref().err());
+        let answer = refusal.map_or(Ok(Vec::new()), |refusal| {
+            Err(ProtocolError::RefusedWithoutAcks(
+                refusal.error_message.clone().unwrap_or_default().into_string(),
+            ))
         });
         return answer.map(|nothing| std::future::ready(Ok(nothing)).boxed());
     }
     Ok(Box::pin(async move {
         let mut responses = Vec::with_capacity(writes.len());
-        for (name, appended) in writes {
+        for (appended, name, topic_id) in writes {
             let mut partition_responses = Vec::with_capacity(appended.len());
             for (index, appended) in appended {
-                partition_responses.push(result(index, acknowledged(appended).await));
+                let mut answer = acknowledged(appended).await.unwrap_or_else(|refusal| *refusal);
+                answer.index = index;
+                // This text names the topic, and the caller may know only its id.
+                answer.error_message.take_if(|_| {
+                    !topic_id.is_zero() && answer.error_code == codes::TOPIC_AUTHORIZATION_FAILED
+                });
+                answer.error_code = unless_set_aside(&*operations, &name, answer.error_code).await;
+                partition_responses.push(answer);
             }
-            responses.push(message!(TopicProduceResponse { name, partition_responses }));
+            responses.push(message!(TopicProduceResponse { name, topic_id, partition_responses }));
         }
         header.respond(&message!(ProduceResponse {
             responses,
@@ -245,59 +320,45 @@ pub(crate) async fn produce(
     }))
 }
 
-fn is_damaged(batch: &[u8]) -> bool {
-    matches!(check_crc(batch), Err(BatchError::Crc { .. }))
-}
-
-async fn acknowledged(appended: Result<Appended, Refusal>) -> Result<Appended, Refusal> {
-    let mut appended = appended?;
-    if let Some(replicated) = appended.replicated.take() {
-        replicated.await.map_err(|error| (codes::of_produce(&error), codes::message(&error)))?;
+async fn acknowledged(appended: Result<Appended, Refusal>) -> Result<PartitionProduceResponse, Refusal> {
+    let appended = appended?;
+    if let Some(replicated) = appended.replicated {
+        replicated.await.map_err(|error| refusal(codes::of_produce(&error), codes::message(&error)))?;
     }
-    Ok(appended)
-}
-
-fn result(index: i32, outcome: Result<Appended, Refusal>) -> PartitionProduceResponse {
-    match outcome {
-        Ok(appended) => message!(PartitionProduceResponse {
-            index,
-            base_offset: appended.base_offset.get(),
-            log_append_time_ms: appended.log_append_time.as_millis(),
-            log_start_offset: appended.log_start.get(),
-        }),
-        Err((error_code, error_message)) => {
-            // Without a start offset, the Java client repeats a batch of an unknown producer for ever.
-            let log_start_offset = if error_code == codes::UNKNOWN_PRODUCER_ID { 0 } else { -1 };
-            message!(PartitionProduceResponse {
-                index,
-                error_code,
-                error_message,
-                base_offset: -1,
-                log_start_offset
-            })
-        }
-    }
+    Ok(message!(PartitionProduceResponse {
+        base_offset: appended.base_offset.get(),
+        log_append_time_ms: appended.log_append_time.as_millis(),
+        log_start_offset: appended.log_start.get(),
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use thalweg_core::batch::{BatchBuilder, ProducerStamp};
+    use thalweg_core::compression::Compression;
+    use thalweg_core::{ProducerEpoch, Timestamp};
 
     #[test]
-    fn a_batch_behind_a_refused_one_is_out_of_order_and_not_of_an_unknown_producer() {
-        let mut refused = RefusedPartitions::default();
-        let mut note = |partition, sequence, code| {
-            refused.note(("t", partition), code, || Some((ProducerId(1), Sequence(sequence))))
+    fn a_batch_cannot_pass_a_refused_one_unless_it_is_sent_again() {
+        let batch = |sequence| {
+            let mut builder = BatchBuilder::new(Compression::None, 100);
+            builder.append(Timestamp(1), None, Some(b"x"), &[]);
+            builder.finish(ProducerStamp {
+                producer_id: ProducerId(1),
+                producer_epoch: ProducerEpoch(0),
+                base_sequence: Sequence(sequence),
+                transactional: false,
+            })
         };
-        let (unknown, elsewhere) = (codes::UNKNOWN_PRODUCER_ID, codes::NOT_LEADER_OR_FOLLOWER);
-        assert_eq!(note(0, 0, elsewhere), elsewhere);
-        assert_eq!(note(0, 1, elsewhere), elsewhere);
-        assert_eq!(note(0, 1, unknown), codes::OUT_OF_ORDER_SEQUENCE_NUMBER);
-        assert_eq!(note(1, 1, unknown), unknown, "another partition");
-        assert_eq!(note(0, 0, codes::NONE), codes::NONE);
-        assert_eq!(note(0, 1, unknown), unknown);
-        assert_eq!(note(0, 7, elsewhere), elsewhere);
-        assert_eq!(note(0, 7, unknown), unknown, "the same batch again");
-        assert_eq!(note(0, 8, unknown), unknown);
+        let mut refused = RefusedPartitions::default();
+        refused.note("t", 0, &batch(4), true);
+        assert!(refused.follows("t", 0, &batch(5)));
+        assert!(!refused.follows("t", 1, &batch(5)), "another partition");
+        refused.note("t", 0, &batch(5), true);
+        assert!(!refused.follows("t", 0, &batch(4)));
+        assert!(!refused.follows("t", 0, &batch(5)), "the client has given up the first batch");
+        refused.note("t", 0, &batch(4), false);
+        assert!(!refused.follows("t", 0, &batch(6)));
     }
 }

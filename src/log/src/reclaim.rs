@@ -303,7 +303,6 @@ impl Shared {
                 return;
             };
             len -= piece;
-            len -= len % file.safe_cut_unit();
             let begun = Instant::now();
             if let Err(err) = file.set_len(len) {
                 tracing::debug!(error = %err, "a removed file is freed at once");

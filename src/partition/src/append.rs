@@ -8,16 +8,19 @@ use crate::trace::AppendSpan;
 use crate::transaction;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, Limits, TimestampType, ValidBatch};
+use thalweg_core::batch::{BatchError, BatchIter, Limits, Records, TimestampType, ValidBatch};
 use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
 use thalweg_log::{AppendError, Appended, SequenceError};
 use thalweg_proto::ApiError;
 
-pub use thalweg_log::producer_state::SharedEpochRules;
+pub use thalweg_log::producer_state::{SequenceRules, SharedEpochRules};
 
 /// The most records that one batch may have. It is the limit for plain records in one request, plus room for
 /// clients that build larger batches.
 pub const MAX_BATCH_RECORDS: usize = 1 << 20;
+
+/// The most records that [`invalid_records`] names.
+pub const MAX_NAMED_RECORDS: usize = 1_000;
 
 /// What must hold before a write is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,9 +77,8 @@ pub struct BatchToAppend<'a> {
     /// Whether the coordinator has added the partition to the batch's transaction. Only needed if
     /// [`must_join`](crate::transaction::must_join) says so.
     pub joined: bool,
-    /// Set if the batch is part of a transaction that may end without a new epoch. The log then checks whether the
-    /// partition has joined.
-    pub shared_epoch: Option<SharedEpochRules>,
+    /// How the sequence is checked. In a shared epoch, the log also checks whether the partition has joined.
+    pub rules: SequenceRules,
     /// The span of this append, if the batch is traced.
     pub span: Option<&'a AppendSpan>,
 }
@@ -93,7 +95,7 @@ pub fn append_batch(
     incoming: BatchToAppend<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, shared_epoch, span } = incoming;
+    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, span } = incoming;
     let settings = &role.settings;
     if acks == Acks::All {
         check_isr(partition, role)?;
@@ -102,7 +104,12 @@ pub fn append_batch(
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     let header = *batch.header();
     if header.attributes.is_transactional() {
-        transaction::check(partition, &header, acks, joined || shared_epoch.is_some())?;
+        transaction::check(
+            partition,
+            &header,
+            acks,
+            joined || matches!(rules, SequenceRules::SharedEpoch(_)),
+        )?;
     }
     if settings.timestamp_type == TimestampType::CreateTime {
         check_timestamps(&batch, settings, max_inflated_bytes, now.wall, field)?;
@@ -113,7 +120,7 @@ pub fn append_batch(
         batch = batch.recompressed(codec, &limits).map_err(|error| errors::of_batch(&error, field))?;
     }
     let log = partition.log();
-    let appended = log.append_with(&batch, shared_epoch, role.leader_epoch, now).map_err(|error| {
+    let appended = log.append_with(&batch, rules, role.leader_epoch, now).map_err(|error| {
         if let AppendError::Producer(SequenceError::DuplicateSequence { newest_offset, .. }) = &error
             && let Err(error) = check_acknowledged(partition, role, *newest_offset, acks)
         {
@@ -140,14 +147,7 @@ fn check_acknowledged(
     offset: Offset,
     acks: Acks,
 ) -> Result<(), ApiError> {
-    let earlier = Appended {
-        base_offset: offset,
-        last_offset: offset,
-        log_append_time: Timestamp::NONE,
-        log_start_offset: partition.log().log_start_offset(),
-        duplicate: true,
-    };
-    match Write::new(partition, role, &earlier).progress(acks) {
+    match Write::earlier(partition, role, offset).progress(acks) {
         Progress::Done => Ok(()),
         Progress::Failed(error) => Err(error),
         Progress::Waiting => Err(ApiError::new(
@@ -181,6 +181,40 @@ pub fn check_batch(
     Ok(())
 }
 
+/// The records for which a batch was refused: the index and the error of each, at most [`MAX_NAMED_RECORDS`].
+/// Empty if the batch is invalid as a whole.
+pub fn invalid_records(
+    bytes: &[u8],
+    settings: &TopicSettings,
+    max_inflated_bytes: usize,
+    now: Timestamp,
+) -> Vec<(i32, ApiError)> {
+    let checks_time = settings.timestamp_type == TimestampType::CreateTime;
+    let list = |records: Records<'_>| {
+        let invalid =
+            (0..).zip(records.map_while(Result::ok)).filter_map(|(index, record)| match record.key {
+                None if settings.keys_required => {
+                    Some((index, errors::of_batch(&BatchError::NoKey(index), "records")))
+                }
+                _ if checks_time && !settings.allows(record.timestamp, now) => {
+                    Some((index, wrong_timestamp(record.timestamp, now)))
+                }
+                _ => None,
+            });
+        Ok(invalid.take(MAX_NAMED_RECORDS).collect())
+    };
+    let Some(Ok(batch)) = BatchIter::new(bytes).next() else { return Vec::new() };
+    batch.walk_with_permit(&mut Vec::new(), max_inflated_bytes, list).unwrap_or_default()
+}
+
+fn wrong_timestamp(at: Timestamp, now: Timestamp) -> ApiError {
+    let message = format!(
+        "a record's timestamp, {at}, is too far from the broker's time, {now} \
+         (message.timestamp.before.max.ms, message.timestamp.after.max.ms)"
+    );
+    ApiError::new(ErrorCode::InvalidTimestamp, message)
+}
+
 fn limits(settings: &TopicSettings, max_inflated_bytes: usize) -> Limits {
     Limits {
         max_batch_bytes: settings.max_message_bytes,
@@ -197,16 +231,7 @@ fn check_timestamps(
     now: Timestamp,
     field: &str,
 ) -> Result<(), ApiError> {
-    let refused = |at: Timestamp| {
-        ApiError::new(
-            ErrorCode::InvalidTimestamp,
-            format!(
-                "a record's timestamp, {at}, is too far from the broker's time, {now} \
-                 (message.timestamp.before.max.ms, message.timestamp.after.max.ms)"
-            ),
-        )
-        .with_field(field)
-    };
+    let refused = |at| wrong_timestamp(at, now).with_field(field);
     let latest = batch.header().max_timestamp;
     if !settings.allows(latest, now) {
         return Err(refused(latest));
@@ -251,6 +276,26 @@ impl Write {
             leader_epoch: role.leader_epoch,
             partition: Arc::clone(partition),
         }
+    }
+
+    /// The last record of a partition as a write, if readers cannot see it yet and no other replica is in sync.
+    pub fn newest_if_alone(partition: &Arc<Partition>) -> Option<Write> {
+        let (role, log) = (partition.leading()?, partition.log());
+        let end = log.log_end_offset();
+        (role.isr.len() == 1 && log.high_watermark() < end)
+            .then(|| Write::earlier(partition, &role, Offset(end.get() - 1)))
+    }
+
+    /// A write that ends at an offset which the log has already.
+    fn earlier(partition: &Arc<Partition>, role: &Role, offset: Offset) -> Write {
+        let earlier = Appended {
+            base_offset: offset,
+            last_offset: offset,
+            log_append_time: Timestamp::NONE,
+            log_start_offset: partition.log().log_start_offset(),
+            duplicate: true,
+        };
+        Write::new(partition, role, &earlier)
     }
 
     /// Whether the write has reached what `acks` ask for.

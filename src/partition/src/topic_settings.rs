@@ -45,7 +45,8 @@ impl From<&TopicConfig> for TopicSettings {
 impl TopicSettings {
     /// Whether a record with this timestamp may be appended at `now`.
     pub fn allows(&self, timestamp: Timestamp, now: Timestamp) -> bool {
-        let age = now.millis_since(timestamp);
+        // A record without a timestamp has no age.
+        let age = if timestamp == Timestamp::NONE { 0 } else { now.millis_since(timestamp) };
         self.timestamp_before_max_ms.is_none_or(|most| age <= most)
             && self.timestamp_after_max_ms.is_none_or(|most| age.saturating_neg() <= most)
     }

@@ -78,7 +78,7 @@ impl Leader {
             max_inflated_bytes: 1 << 20,
             joined,
             span: None,
-            shared_epoch: None,
+            rules: Default::default(),
         };
         append_batch(&self.partition, &self.role, batch, Moment::from(NOW))
     }
@@ -100,7 +100,7 @@ impl Leader {
     }
 
     fn read(&self, from: i64, bound: ReadBound) -> Option<StoredBatches> {
-        let limits = ReadLimits { max_bytes: 1, whole_first: true, checked: 0 };
+        let limits = ReadLimits { max_bytes: 1, whole_first: true };
         read_batches(&self.partition, Offset(from), bound, limits).unwrap()
     }
 }

@@ -1,6 +1,5 @@
 //! [`Incoming`]: the accepted connections of a server, from real or simulated networks.
 
-use std::any::Any;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +10,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
 use crate::config::HostPort;
 use crate::tls::PortTls;
@@ -21,20 +20,12 @@ use crate::tls::PortTls;
 pub const LISTEN_BACKLOG: i32 = 1_024;
 
 /// A byte stream in both directions that can move between threads.
-pub trait Io: Any + AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: Any + AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// The byte stream of any connection.
 pub type BoxedIo = Box<dyn Io>;
-
-/// The socket of a connection whose bytes go there unchanged. Any other connection is returned as the error.
-pub fn into_tcp(io: BoxedIo) -> Result<TcpStream, BoxedIo> {
-    if !(&*io as &dyn Any).is::<TcpStream>() {
-        return Err(io);
-    }
-    Ok(*(io as Box<dyn Any>).downcast().expect("the type was checked"))
-}
 
 /// One accepted connection.
 pub struct Connection {
@@ -223,11 +214,9 @@ mod tests {
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap();
         let mut incoming = Incoming::from_listener(listener, true);
-        let client = TcpStream::connect(address).await.unwrap();
+        let client = tokio::net::TcpStream::connect(address).await.unwrap();
         let accepted = incoming.next().await.unwrap().unwrap();
         assert_eq!(accepted.local, Some(address));
         assert_eq!(accepted.remote, Some(client.local_addr().unwrap()));
-        assert!(into_tcp(accepted.io).is_ok());
-        assert!(into_tcp(Box::new(tokio::io::BufStream::new(client))).is_err());
     }
 }

@@ -94,6 +94,12 @@ fn names(name: &str) -> Vec<StrBytes> {
 }
 
 async fn check_topics(caller: &mut Caller) {
+    caller
+        .check(
+            &["describe topic"],
+            |name| with_one!(DescribeTopicPartitionsRequest.topics, name: name.into()),
+        )
+        .await;
     caller.check(&["write topic"], |name| kafka::produce_request(name, 0, -1, batch(&[b"v"]))).await;
     caller.check(&["read topic"], |name| kafka::fetch_request(name, 0, 0)).await;
     caller
@@ -149,6 +155,28 @@ async fn check_topics(caller: &mut Caller) {
     caller.check(&["alter-configs topic"], |name| with_one!(IncrementalAlterConfigsRequest.resources, resource_type: 2, resource_name: name.into())).await;
 }
 
+/// An id gives no right, and does not tell its topic's name.
+async fn check_topic_ids(caller: &mut Caller, admin: &mut Kafka) {
+    let all = admin.call(13, &message!(MetadataRequest { topics: None })).await.unwrap().topics;
+    let topic_id = all.iter().find(|topic| topic.name.as_deref() == Some(PRESENT)).unwrap().topic_id;
+    let (mut write, mut read) =
+        (kafka::produce_request("", 0, -1, batch(&[b"v"])), kafka::fetch_request("", 0, 0));
+    (write.topic_data[0].topic_id, read.topics[0].topic_id) = (topic_id, topic_id);
+    let topics =
+        Some(vec![message!(metadata_request::MetadataRequestTopic { topic_id: topic_id, name: None })]);
+    let delete = with_one!(DeleteTopicsRequest.topics, topic_id: topic_id, name: None);
+    let written = caller.kafka.call(13, &write).await.unwrap();
+    assert_eq!(codes(&written), [code::TOPIC_AUTHORIZATION_FAILED]);
+    for answer in [
+        format!("{written:?}"),
+        format!("{:?}", caller.kafka.call(18, &read).await.unwrap()),
+        format!("{:?}", caller.kafka.call(13, &message!(MetadataRequest { topics: topics })).await.unwrap()),
+        format!("{:?}", caller.kafka.call(6, &delete).await.unwrap()),
+    ] {
+        assert!(answer.contains("error_code: 29") && !answer.contains(PRESENT), "{answer}");
+    }
+}
+
 async fn check_groups(caller: &mut Caller) {
     caller
         .check(&["read group", "read topic"], |name| kafka::commit_request((name, "", -1), name, 0, 1))
@@ -181,6 +209,8 @@ async fn check_groups(caller: &mut Caller) {
         .await;
     let leave = |name: &str| {
         message!(ConsumerGroupHeartbeatRequest {
+            rebalance_timeout_ms: 60_000,
+            topic_partitions: Some(Vec::new()),
             group_id: name.into(),
             member_id: "m".into(),
             member_epoch: -1
@@ -209,8 +239,34 @@ async fn check_transactions(caller: &mut Caller, id: i64, epoch: i16) {
 }
 
 async fn check_cluster(caller: &mut Caller) {
-    caller.check(&[], |_| ApiVersionsRequest::default()).await;
+    caller.check(&[], |_| crate::kafka::software()).await;
     caller.check(&[], |_| DescribeClusterRequest::default()).await;
+    caller.check(&[], |_| CreateDelegationTokenRequest::default()).await;
+    caller.check(&[], |_| RenewDelegationTokenRequest::default()).await;
+    caller.check(&[], |_| ExpireDelegationTokenRequest::default()).await;
+    caller.check(&[], |_| DescribeDelegationTokenRequest::default()).await;
+    caller.check(&["describe-configs cluster"], |_| ListConfigResourcesRequest::default()).await;
+    caller.check(&["describe cluster"], |_| DescribeQuorumRequest::default()).await;
+    caller.check(&["describe cluster"], |_| ListPartitionReassignmentsRequest::default()).await;
+    caller.check(&["operate cluster"], |_| AlterPartitionReassignmentsRequest::default()).await;
+    caller.check(&["operate cluster"], |_| ElectLeadersRequest::default()).await;
+    caller.check(&["operate cluster"], |_| message!(UnregisterBrokerRequest { broker_id: 9 })).await;
+    let topic = |name: &str| {
+        message!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+            name: name.into(),
+            partitions: one()
+        })
+    };
+    caller
+        .check(
+            &["operate cluster"],
+            |name| with_one!(AlterReplicaLogDirsRequest.dirs, topics: vec![topic(name)]),
+        )
+        .await;
+    caller.check(&["alter cluster"], |_| message!(AddRaftVoterRequest { cluster_id: None })).await;
+    caller
+        .check(&["alter cluster"], |_| message!(RemoveRaftVoterRequest { cluster_id: None, voter_id: 9 }))
+        .await;
     caller.check(&["describe cluster"], |_| message!(DescribeLogDirsRequest { topics: None })).await;
     caller.check(&["describe cluster"], |_| DescribeAclsRequest::default()).await;
     caller.check(&["describe cluster"], |_| DescribeClientQuotasRequest::default()).await;
@@ -234,9 +290,12 @@ async fn every_api_needs_its_rights_and_hides_what_exists() {
     let mut admin = secured.kafka_as("admin", ADMIN_TOKEN).await;
     let producer = admin.call(5, &kafka::init_request(PRESENT, 60_000)).await.unwrap();
     assert_eq!(producer.error_code, 0);
-    let left = BTreeMap::from_iter(thalweg_kafka::APIS.iter().map(|api| (api.key, *api.versions.end())));
+    let mut left = BTreeMap::from_iter(thalweg_kafka::APIS.iter().map(|api| (api.key, *api.versions.end())));
+    // The newer versions of these have ids in place of names, or are only for Kafka's brokers.
+    left.extend([(0, 12), (1, 12), (8, 9), (9, 9), (24, 3)]);
     let mut caller = Caller { kafka: secured.kafka_as("user", &secured.user("user")).await, secured, left };
 
+    check_topic_ids(&mut caller, &mut admin).await;
     check_topics(&mut caller).await;
     check_groups(&mut caller).await;
     check_transactions(&mut caller, producer.producer_id, producer.producer_epoch).await;

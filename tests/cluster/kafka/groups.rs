@@ -4,9 +4,11 @@ use super::{Kafka, connect, start};
 use crate::harness::{Api, batch};
 use bytes::Bytes;
 use kafka_wire::leave_group_request::MemberIdentity;
+use kafka_wire::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetFetchRequest};
-use thalweg_tests::kafka::{code, commit_request, heartbeat_request, join_request, sync_request};
+use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest};
+use thalweg_core::group::classic::{ConsumerAssignment, ConsumerSubscription};
+use thalweg_tests::kafka::{code, codes, commit_request, heartbeat_request, join_request, sync_request};
 use thalweg_tests::kafka_message as message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -36,12 +38,14 @@ fn join_with_the_new_protocol() -> ConsumerGroupHeartbeatRequest {
     message!(ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        topic_partitions: Some(Vec::new()),
         subscribed_topic_names: Some(vec!["t".into()])
     })
 }
 
 #[tokio::test]
-async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes() {
+async fn a_group_refuses_members_that_cannot_mix_and_keeps_its_offsets_when_it_changes() {
     let (dev, api) = start().await;
     api.produce_batch("t", 0, batch(&[b"a", b"b", b"c"])).await.unwrap();
     let mut kafka = connect(&api).await;
@@ -70,6 +74,7 @@ async fn a_group_has_one_kind_of_members_and_keeps_its_offsets_when_it_changes()
         (&"consumer".into(), &"stable".into(), &2.into())
     );
     assert!(described["partitions"][0].to_string().contains(&id), "{described}");
+    // The classic member has sent no subscription that the coordinator could read.
     assert_eq!(
         kafka.call(1, &join_with_the_new_protocol()).await.unwrap().error_code,
         code::GROUP_ID_NOT_FOUND
@@ -146,4 +151,57 @@ async fn the_offset_of_a_deleted_topic_does_not_count_for_its_successor() {
     let group = message!(OffsetFetchRequestGroup { group_id: "g".into(), topics: Some(vec![topic]) });
     let fetched = kafka.call(9, &message!(OffsetFetchRequest { groups: vec![group] })).await.unwrap();
     assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 0);
+}
+
+/// Takes a classic consumer of `t` through a round. If it leads, it takes partition 0. Returns its generation and its
+/// number of partitions.
+async fn rejoin(kafka: &mut Kafka, id: &mut String) -> (i32, usize) {
+    let mut request = join_request("g", id);
+    request.session_timeout_ms = 120_000;
+    request.protocols[0].metadata = ConsumerSubscription { topics: vec!["t"], owned: Vec::new() }.encode();
+    let joined = kafka.call(3, &request).await.unwrap();
+    assert_eq!(joined.error_code, 0);
+    *id = joined.member_id.to_string();
+    let own = Vec::from_iter((joined.leader == joined.member_id).then_some((&**id, ASSIGNMENT)));
+    let synced = kafka.call(3, &sync_request(("g", id, joined.generation_id), own)).await.unwrap();
+    assert_eq!(synced.error_code, 0);
+    let assigned = ConsumerAssignment::decode(&synced.assignment).unwrap().partitions;
+    (joined.generation_id, assigned.iter().map(|(_, partitions)| partitions.len()).sum())
+}
+
+#[tokio::test]
+async fn a_classic_consumer_keeps_its_partition_while_a_member_of_the_other_protocol_comes_and_goes() {
+    let (mut dev, api) = start().await;
+    api.create_topic("unread", 1, &[]).await;
+    let (mut kafka, mut id) = (connect(&api).await, String::new());
+    let (generation, _) = rejoin(&mut kafka, &mut id).await;
+    for topic in ["t", "unread"] {
+        let committed = kafka.call(9, &commit_request(("g", &id, generation), topic, 0, -2)).await.unwrap();
+        assert_eq!(codes(&committed), [0; 0], "any partition and any offset");
+    }
+    let mut other = join_with_the_new_protocol();
+    let joined = kafka.call(1, &other).await.unwrap();
+    assert_eq!(joined.error_code, 0, "{joined:?}");
+    assert!(joined.assignment.is_none_or(|assigned| assigned.topic_partitions.is_empty()));
+    let committed =
+        kafka.call(9, &commit_request(("g", "m", joined.member_epoch), "unread", 0, 1)).await.unwrap();
+    assert_eq!(codes(&committed), [0; 0]);
+
+    dev.kill();
+    dev.restart();
+    let mut kafka = connect(&Api::connect(&dev).await).await;
+    assert_eq!(rejoin(&mut kafka, &mut id).await.1, 1);
+    for (name, wanted) in [("t", vec![86]), ("unread", vec![])] {
+        let topics = vec![message!(OffsetDeleteRequestTopic {
+            name: name.into(),
+            partitions: vec![Default::default()]
+        })];
+        let request = message!(OffsetDeleteRequest { group_id: "g".into(), topics: topics });
+        let answer = kafka.call(0, &request).await.unwrap();
+        assert_eq!((answer.error_code, codes(&answer)), (0, wanted), "{name}");
+    }
+    other.member_epoch = -1;
+    assert_eq!(kafka.call(1, &other).await.unwrap().error_code, 0);
+    let (generation, partitions) = rejoin(&mut kafka, &mut id).await;
+    assert_eq!((partitions, commit(&mut kafka, &id, generation, 0).await), (1, 0));
 }

@@ -57,12 +57,16 @@ async fn refused_writes_have_the_codes_that_clients_expect() {
         transactional: true,
     };
     let cases = [
-        ("t", stamped(9, 0, 5, &[b"v"]), code::UNKNOWN_PRODUCER_ID),
+        ("t", [&5_i64.to_be_bytes(), &good[8..]].concat().into(), code::INVALID_RECORD),
         ("missing", good.clone(), code::UNKNOWN_TOPIC_OR_PARTITION),
         ("t", damaged.into(), code::CORRUPT_MESSAGE),
         ("t", [&good[..], &good].concat().into(), code::INVALID_RECORD),
         ("t", Bytes::new(), code::INVALID_RECORD),
-        ("t", batch_of(Compression::None, in_transaction, &[b"v"]), code::INVALID_RECORD),
+        (
+            "t",
+            batch_of(Compression::None, in_transaction, &[b"v"]),
+            code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        ),
         ("t", large, code::MESSAGE_TOO_LARGE),
         ("__consumer_offsets", good.clone(), code::INVALID_TOPIC_EXCEPTION),
     ];
@@ -177,6 +181,12 @@ async fn a_fetch_waits_for_records_and_names_what_is_wrong() {
         assert_eq!(fetch(&mut kafka, &request).await.error_code, code);
     }
     waiting.session_id = 3;
+    assert_eq!(
+        fetch(&mut kafka, &waiting).await.high_watermark,
+        1,
+        "the epoch says that the request is full"
+    );
+    waiting.session_epoch = 1;
     assert_eq!(kafka.call(12, &waiting).await.unwrap().error_code, code::FETCH_SESSION_ID_NOT_FOUND);
 }
 

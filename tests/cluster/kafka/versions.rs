@@ -1,6 +1,6 @@
 //! Every version that is announced is answered.
 
-use super::{connect, start};
+use super::{connect, software, start};
 use crate::harness::batch;
 use kafka_wire::describe_configs_request::DescribeConfigsResource;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -14,10 +14,10 @@ use thalweg_tests::{kafka, kafka_message as message};
 async fn every_announced_version_of_every_api_is_answered() {
     let (_dev, api) = start().await;
     let mut connection = connect(&api).await;
-    let announced = connection.call(3, &ApiVersionsRequest::default()).await.unwrap().api_keys;
+    let announced = connection.call(3, &software()).await.unwrap().api_keys;
     let mut left =
         BTreeMap::from_iter(announced.iter().map(|api| (api.api_key, api.min_version..=api.max_version)));
-    assert_eq!(left.insert(0, 3..=12), Some(0..=12), "old versions of librdkafka do not compress otherwise");
+    assert_eq!(left.insert(0, 3..=13), Some(0..=13), "old versions of librdkafka do not compress otherwise");
     macro_rules! each_version {
         ($($Request:ident: |$version:pat_param| $request:expr;)+) => {$(
             for version in left.remove(&$Request::API_KEY.value()).unwrap() {
@@ -57,7 +57,7 @@ async fn every_announced_version_of_every_api_is_answered() {
         SyncGroupRequest: |_| kafka::sync_request(who, Vec::new());
         DescribeGroupsRequest: |_| message!(DescribeGroupsRequest { groups: [groups(), vec!["joined-3".into()]].concat() });
         ListGroupsRequest: |_| ListGroupsRequest::default();
-        ApiVersionsRequest: |_| ApiVersionsRequest::default();
+        ApiVersionsRequest: |_| software();
         CreateTopicsRequest: |version| message!(CreateTopicsRequest {
             topics: [format!("new-{version}"), "t".to_owned()]
                 .map(|name| message!(create_topics_request::CreatableTopic { name: name.into(), num_partitions: -1, replication_factor: -1 }))
@@ -85,6 +85,8 @@ async fn every_announced_version_of_every_api_is_answered() {
         CreatePartitionsRequest: |_| message!(CreatePartitionsRequest { topics: vec![Default::default()] });
         ConsumerGroupHeartbeatRequest: |version| message!(ConsumerGroupHeartbeatRequest {
             group_id: "new-protocol".into(),
+            rebalance_timeout_ms: 60_000,
+            topic_partitions: Some(Vec::new()),
             member_id: if version == 0 { "" } else { "m" }.into(),
             subscribed_topic_names: Some(vec!["t".into()]),
         });
@@ -93,7 +95,10 @@ async fn every_announced_version_of_every_api_is_answered() {
         DeleteGroupsRequest: |_| message!(DeleteGroupsRequest { groups_names: groups() });
         IncrementalAlterConfigsRequest: |_| message!(IncrementalAlterConfigsRequest { resources: vec![Default::default()] });
         DescribeClusterRequest: |_| DescribeClusterRequest::default();
-        AddPartitionsToTxnRequest: |_| kafka::add_partition_request(producer, "t", 0);
+        AddPartitionsToTxnRequest: |version| match version {
+            ..4 => kafka::add_partition_request(producer, "t", 0),
+            _ => Default::default(),
+        };
         AddOffsetsToTxnRequest: |_| kafka::add_group_request(producer, "g");
         TxnOffsetCommitRequest: |_| kafka::commit_in_transaction_request(producer, "g", ("t", 0), 1);
         DescribeProducersRequest: |_| message!(DescribeProducersRequest {
@@ -109,6 +114,20 @@ async fn every_announced_version_of_every_api_is_answered() {
         AlterClientQuotasRequest: |_| message!(AlterClientQuotasRequest { entries: vec![Default::default()] });
         DescribeUserScramCredentialsRequest: |_| DescribeUserScramCredentialsRequest::default();
         AlterUserScramCredentialsRequest: |_| message!(AlterUserScramCredentialsRequest { deletions: vec![Default::default()] });
+        ListConfigResourcesRequest: |_| Default::default();
+        DescribeTopicPartitionsRequest: |_| Default::default();
+        AlterReplicaLogDirsRequest: |_| message!(AlterReplicaLogDirsRequest { dirs: vec![Default::default()] });
+        ElectLeadersRequest: |_| message!(ElectLeadersRequest { topic_partitions: None });
+        AlterPartitionReassignmentsRequest: |_| Default::default();
+        ListPartitionReassignmentsRequest: |_| Default::default();
+        DescribeQuorumRequest: |_| message!(DescribeQuorumRequest { topics: vec![Default::default()] });
+        UnregisterBrokerRequest: |_| message!(UnregisterBrokerRequest { broker_id: 9 });
+        AddRaftVoterRequest: |_| Default::default();
+        RemoveRaftVoterRequest: |_| Default::default();
+        CreateDelegationTokenRequest: |_| Default::default();
+        RenewDelegationTokenRequest: |_| Default::default();
+        ExpireDelegationTokenRequest: |_| Default::default();
+        DescribeDelegationTokenRequest: |_| Default::default();
         // Without access control, these end the connection.
         SaslHandshakeRequest: |_| { connection = connect(&api).await; SaslHandshakeRequest::default() };
         SaslAuthenticateRequest: |_| { connection = connect(&api).await; SaslAuthenticateRequest::default() };

@@ -4,7 +4,9 @@ use super::Access;
 use super::requests;
 use thalweg_core::access::Operation::{Describe, Read};
 use thalweg_core::access::Resource;
+use thalweg_core::group::classic::{CONSUMER_PROTOCOL_TYPE, ConsumerSubscription};
 use thalweg_core::{ErrorCode, TopicName};
+use thalweg_proto::internal::v1::ClassicReply;
 use thalweg_proto::{ApiError, v1};
 
 /// An answer that may contain more than the caller may see.
@@ -41,7 +43,24 @@ complete! {
     ListGroupsResponse,
 }
 
-impl FilteredAnswer for thalweg_proto::internal::v1::ClassicReply {}
+impl FilteredAnswer for ClassicReply {
+    /// The leader gets the subscriptions of the other members. It cannot assign a topic that it may not see.
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        let are_consumers = self.protocol_type == CONSUMER_PROTOCOL_TYPE;
+        for member in
+            self.members.iter_mut().filter(|member| are_consumers && member.member_id != self.member_id)
+        {
+            let Some(mut wanted) = ConsumerSubscription::decode(&member.metadata) else { continue };
+            let named = wanted.topics.len() + wanted.owned.len();
+            wanted.topics.retain(|topic| may_describe(access, topic));
+            wanted.owned.retain(|(topic, _)| may_describe(access, topic));
+            if wanted.topics.len() + wanted.owned.len() < named {
+                member.metadata = wanted.encode();
+            }
+        }
+        Ok(())
+    }
+}
 
 fn may_describe(access: &Access, topic: &str) -> bool {
     access.may(Describe, Resource::topic(topic))

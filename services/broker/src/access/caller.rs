@@ -5,6 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::LeaseEpoch;
+use thalweg_core::group::ids::{MAX_ID_LEN, MAX_KAFKA_ID_LEN};
+use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
 use tokio::time::Instant;
 
 /// How long to look for a coordinator, unless the call's deadline comes first.
@@ -23,6 +26,15 @@ pub enum Source {
     },
 }
 
+/// The protocol in which a call has come. Each has its own rules for ids and for the offsets of groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// gRPC, also behind the HTTP port.
+    Grpc,
+    /// Kafka's protocol.
+    Kafka,
+}
+
 /// The caller of an operation.
 #[derive(Debug, Clone)]
 pub struct Caller {
@@ -30,6 +42,8 @@ pub struct Caller {
     pub address: Option<IpAddr>,
     /// Whether it is a client or another server.
     pub source: Source,
+    /// Its protocol.
+    pub protocol: Protocol,
     /// What the client may do.
     pub access: Access,
     /// The time by which the answer must leave, if the call has a deadline.
@@ -42,12 +56,24 @@ pub struct Caller {
 impl Caller {
     /// A client with the rights that its credential gives it.
     pub fn client(access: Access, address: Option<IpAddr>, deadline: Option<Instant>) -> Caller {
-        Caller { address, source: Source::Client, access, deadline, timeout: COORDINATOR_WAIT }
+        Caller {
+            address,
+            source: Source::Client,
+            protocol: Protocol::Grpc,
+            access,
+            deadline,
+            timeout: COORDINATOR_WAIT,
+        }
     }
 
     /// Another server. It has checked its client itself.
     pub fn server(lease: Option<LeaseEpoch>, address: Option<IpAddr>, deadline: Option<Instant>) -> Caller {
         Caller { source: Source::Server { lease }, ..Caller::client(Access::Unlimited, address, deadline) }
+    }
+
+    /// The most bytes of an id that a call of this caller may store in a cluster with this metadata.
+    pub fn max_id_len(&self, image: &MetadataImage) -> usize {
+        if self.protocol == Protocol::Kafka { max_stored_id_len(image) } else { MAX_ID_LEN }
     }
 
     /// The address as text, for display only. Empty if it is not known.
@@ -86,4 +112,9 @@ impl Caller {
     pub fn until(&self) -> Instant {
         self.cap(Instant::now() + self.timeout)
     }
+}
+
+/// The most bytes of any id in a cluster with this metadata. Administrators can name such ids in every protocol.
+pub fn max_stored_id_len(image: &MetadataImage) -> usize {
+    if image.feature_level() >= KAFKA_VALUES_LEVEL { MAX_KAFKA_ID_LEN } else { MAX_ID_LEN }
 }

@@ -30,7 +30,7 @@ mod subscribe;
 pub use answers::{FilteredAnswer, filter_metadata};
 pub use audit::{EndedChange, Origin};
 pub use authenticate::{AccessControl, Shown};
-pub use caller::{COORDINATOR_WAIT, Caller, Source};
+pub use caller::{COORDINATOR_WAIT, Caller, Protocol, Source, max_stored_id_len};
 pub use config::{AccessConfig, AccessMode, SecretHash};
 pub use fetch_stream::check_assignments;
 pub use methods::Method;

@@ -16,6 +16,7 @@ use thalweg_core::access::{
     AccessImage, Decision, MAX_RESOURCE_NAME_LEN, Operation, Principal, Reader, Resource, ResourceType,
     TokenId,
 };
+use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
 use thalweg_proto::error::grpc_code;
@@ -450,8 +451,8 @@ impl Limited {
     /// Why the caller may not do this; `None` if it may.
     fn decide(&self, image: &AccessImage, operation: Operation, resource: Resource<'_>) -> Option<ApiError> {
         // This comes first, so that such a name is never kept, logged or repeated.
-        if resource.name.len() > MAX_RESOURCE_NAME_LEN {
-            return Some(name_too_long(resource.kind));
+        if let Some(error) = too_long(resource) {
+            return Some(error);
         }
         if let Some(error) = self.invalid_credential(image) {
             return Some(error);
@@ -540,14 +541,14 @@ impl UsedRights {
     }
 }
 
-/// The error for a name that no resource can have. It does not repeat the name.
-fn name_too_long(kind: ResourceType) -> ApiError {
-    let field = match kind {
-        ResourceType::Topic | ResourceType::Cluster => "topic",
-        ResourceType::Group => "group_id",
-        ResourceType::TransactionalId => "transactional_id",
+/// The error if no resource can have so long a name. It does not repeat the name.
+fn too_long(resource: Resource<'_>) -> Option<ApiError> {
+    let (field, max) = match resource.kind {
+        ResourceType::Topic | ResourceType::Cluster => ("topic", MAX_RESOURCE_NAME_LEN),
+        ResourceType::Group => ("group_id", MAX_KAFKA_ID_LEN),
+        ResourceType::TransactionalId => ("transactional_id", MAX_KAFKA_ID_LEN),
     };
-    ApiError::invalid(field, format!("a name has at most {MAX_RESOURCE_NAME_LEN} bytes"))
+    (resource.name.len() > max).then(|| ApiError::invalid(field, format!("a name has at most {max} bytes")))
 }
 
 impl fmt::Debug for Limited {

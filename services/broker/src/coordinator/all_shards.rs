@@ -100,6 +100,7 @@ async fn list_shards<T>(
                     shard: None,
                     client_host,
                     reader: None,
+                    is_from_kafka: false,
                     until,
                     call: call(shards.clone()),
                     trace_context: None,

@@ -3,7 +3,7 @@
 
 use super::exchange::{Answer, Failure, Outcome};
 use super::streams::Attempt;
-use crate::access::{COORDINATOR_WAIT, Caller};
+use crate::access::{COORDINATOR_WAIT, Caller, Protocol};
 use crate::coordinator::Coordinators;
 use crate::peers::LeaderRetry;
 use crate::trace;
@@ -185,7 +185,9 @@ async fn ask_once(
     let tracing = coordinators.engine.replicas.tracing();
     let is_traced = matches!(call, Call::EndTransaction(_)) && tracing.propagates();
     let trace_context = if is_traced { trace::current(tracing).as_ref().map(to_wire) } else { None };
-    let attempt = Attempt { shard: Some(shard), client_host, reader, until, call, trace_context };
+    let is_from_kafka = caller.protocol == Protocol::Kafka;
+    let attempt =
+        Attempt { shard: Some(shard), client_host, reader, is_from_kafka, until, call, trace_context };
     coordinators.streams.ask(coordinator, attempt).await
 }
 

@@ -93,6 +93,8 @@ pub struct QueuedCall {
     pub client_host: Arc<str>,
     /// See [`Access::reader`](crate::access::Access::reader).
     pub reader: Option<Reader>,
+    /// Whether the client uses Kafka's protocol.
+    pub is_from_kafka: bool,
     /// When the caller gives up.
     pub until: Instant,
     /// The call.
@@ -252,8 +254,18 @@ impl Exchange {
     }
 
     fn accept(&mut self, queued: QueuedCall) {
-        let QueuedCall { id, shard, client_host, reader, until, call, trace_context, answer, charge } =
-            queued;
+        let QueuedCall {
+            id,
+            shard,
+            client_host,
+            reader,
+            is_from_kafka,
+            until,
+            call,
+            trace_context,
+            answer,
+            charge,
+        } = queued;
         if answer.is_closed() {
             return;
         }
@@ -271,6 +283,7 @@ impl Exchange {
             reader_roles: reader.iter().flat_map(|reader| &reader.roles).map(ToString::to_string).collect(),
             reader_is_super_user: reader.as_ref().is_some_and(|reader| reader.is_super_user),
             reader: reader.map(|reader| reader.principal.into()).unwrap_or_default(),
+            is_from_kafka,
             within_ms: 0,
             call: Some(call),
             trace_context,

@@ -78,6 +78,8 @@ pub struct Attempt {
     pub client_host: Arc<str>,
     /// See [`Access::reader`](crate::access::Access::reader).
     pub reader: Option<Reader>,
+    /// Whether the client uses Kafka's protocol.
+    pub is_from_kafka: bool,
     /// When the caller gives up.
     pub until: Instant,
     /// The call.
@@ -118,7 +120,7 @@ impl CoordinatorStreams {
     /// Makes one attempt at that coordinator. If the future is dropped, the coordinator is told to cancel the
     /// call.
     pub async fn ask(&self, id: CoordinatorId, attempt: Attempt) -> Outcome {
-        let Attempt { shard, client_host, reader, until, call, trace_context } = attempt;
+        let Attempt { shard, client_host, reader, is_from_kafka, until, call, trace_context } = attempt;
         // If the process was suspended, the caller may have given up already, and the call may be outdated.
         if until <= Instant::now() {
             return Err(Failure::NotSent(cannot_reach(id, "the call waited too long")));
@@ -137,8 +139,18 @@ impl CoordinatorStreams {
         let stream = self.stream_to(id).map_err(Failure::NotSent)?;
         let (answer, answered) = oneshot::channel();
         let number = stream.next_id.fetch_add(1, Ordering::Relaxed);
-        let queued_call =
-            QueuedCall { id: number, shard, client_host, reader, until, call, trace_context, answer, charge };
+        let queued_call = QueuedCall {
+            id: number,
+            shard,
+            client_host,
+            reader,
+            is_from_kafka,
+            until,
+            call,
+            trace_context,
+            answer,
+            charge,
+        };
         match tokio::time::timeout_at(until, stream.queue.send(queued_call)).await {
             Ok(Ok(())) => {}
             // The stream ended just before the call was queued.

@@ -1,6 +1,6 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
-use crate::access::Access;
+use crate::access::{Access, Caller, max_stored_id_len};
 use crate::group::Groups;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -24,22 +24,39 @@ pub const MAX_OWNED: usize = 100_000;
 /// The longest time that the answer to a heartbeat may be held, in milliseconds.
 const MAX_HEARTBEAT_WAIT_MS: u32 = 60_000;
 
-/// Checks a group id.
-pub fn group(id: &str, field: &str) -> Result<GroupId, ApiError> {
-    GroupId::new(id).map_err(|error| ApiError::invalid(field, error.to_string()))
-}
+/// Checks the ids of groups, members and instances against a limit on their bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Ids(usize);
 
-/// Checks a member id.
-pub fn member(id: &str, field: &str) -> Result<MemberId, ApiError> {
-    MemberId::new(id).map_err(|error| ApiError::invalid(field, error.to_string()))
-}
+impl Ids {
+    /// The limit of gRPC.
+    pub const OF_GRPC: Ids = Ids(MAX_ID_LEN);
 
-/// Checks the instance id of a static member. Empty means none.
-pub fn instance(id: &str, field: &str) -> Result<Option<InstanceId>, ApiError> {
-    if id.is_empty() {
-        return Ok(None);
+    /// The limit for a call that may create a group or a member.
+    pub fn of(groups: &Groups, caller: &Caller) -> Ids {
+        Ids(caller.max_id_len(&groups.engine.metadata.image()))
     }
-    InstanceId::new(id).map(Some).map_err(|error| ApiError::invalid(field, error.to_string()))
+
+    /// The limit for a call about a group that may come from any protocol.
+    pub fn stored(groups: &Groups) -> Ids {
+        Ids(max_stored_id_len(&groups.engine.metadata.image()))
+    }
+
+    /// Checks a group id.
+    pub fn group(self, id: &str, field: &str) -> Result<GroupId, ApiError> {
+        GroupId::up_to(id, self.0).map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
+
+    /// Checks a member id.
+    pub fn member(self, id: &str, field: &str) -> Result<MemberId, ApiError> {
+        MemberId::up_to(id, self.0).map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
+
+    /// Checks the instance id of a static member. Empty means none.
+    pub fn instance(self, id: &str, field: &str) -> Result<Option<InstanceId>, ApiError> {
+        let id = (!id.is_empty()).then(|| InstanceId::up_to(id, self.0)).transpose();
+        id.map_err(|error| ApiError::invalid(field, error.to_string()))
+    }
 }
 
 /// Checks a client id.
@@ -106,10 +123,10 @@ pub fn subscription(requested: &v1::GroupSubscription, field: &str) -> Result<Su
 }
 
 /// Checks a heartbeat and returns its group.
-pub fn heartbeat(request: &v1::HeartbeatRequest) -> Result<GroupId, ApiError> {
-    let group = group(&request.group_id, "group_id")?;
-    member(&request.member_id, "member_id")?;
-    instance(&request.instance_id, "instance_id")?;
+pub fn heartbeat(request: &v1::HeartbeatRequest, ids: Ids) -> Result<GroupId, ApiError> {
+    let group = ids.group(&request.group_id, "group_id")?;
+    ids.member(&request.member_id, "member_id")?;
+    ids.instance(&request.instance_id, "instance_id")?;
     client_id(&request.client_id, "client_id")?;
     if request.member_epoch < -2 {
         return Err(ApiError::invalid("member_epoch", "an epoch must be -2 or more"));
@@ -240,11 +257,11 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_field_of_a_heartbeat() {
-        assert!(heartbeat(&joining()).is_ok());
+        assert!(heartbeat(&joining(), Ids::OF_GRPC).is_ok());
         let field = |change: &dyn Fn(&mut v1::HeartbeatRequest)| {
             let mut request = joining();
             change(&mut request);
-            heartbeat(&request).unwrap_err().field.unwrap()
+            heartbeat(&request, Ids::OF_GRPC).unwrap_err().field.unwrap()
         };
         let subscription_field = |change: &dyn Fn(&mut v1::GroupSubscription)| {
             field(&|request| change(request.subscription.as_mut().unwrap()))

@@ -46,7 +46,8 @@ pub async fn add_in_shared_epoch(
         CommitKind::InSharedEpoch { transaction: &transaction, only_verifies },
     );
     if offsets.offsets.is_empty() {
-        kind.begin(groups, caller, &check::group(&offsets.group_id, "group_id")?).await?;
+        kind.begin(groups, caller, &check::Ids::of(groups, caller).group(&offsets.group_id, "group_id")?)
+            .await?;
         return Ok((v1::AddOffsetsResponse::default(), groups.answers.charge(0)));
     }
     let (answer, charge) = commit(groups, caller, offsets, kind).await?;

@@ -73,7 +73,8 @@ pub async fn describe(
     request: v1::DescribeGroupsRequest,
 ) -> Result<(v1::DescribeGroupsResponse, Charge), ApiError> {
     let described = for_each_group(groups, request.group_ids, |id| async move {
-        let (group, charge) = call::describe(groups, caller, &check::group(&id, "group_ids")?).await?;
+        let (group, charge) =
+            call::describe(groups, caller, &check::Ids::stored(groups).group(&id, "group_ids")?).await?;
         Ok((v1::GroupResult { group_id: id, group: Some(group), error: None }, charge))
     });
     let (groups, charge) = described.await?;
@@ -88,7 +89,7 @@ pub async fn delete(
     request: v1::DeleteGroupsRequest,
 ) -> Result<(v1::DeleteGroupsResponse, Charge), ApiError> {
     let deleted = for_each_group(groups, request.group_ids, |id| async move {
-        call::delete(groups, caller, &check::group(&id, "group_ids")?).await?;
+        call::delete(groups, caller, &check::Ids::stored(groups).group(&id, "group_ids")?).await?;
         Ok((v1::GroupResult { group_id: id, group: None, error: None }, groups.answers.charge(0)))
     });
     let (results, charge) = deleted.await?;
@@ -116,7 +117,7 @@ pub async fn delete_offsets(
     caller: &Caller,
     mut request: v1::DeleteOffsetsRequest,
 ) -> Result<(v1::DeleteOffsetsResponse, Charge), ApiError> {
-    let group = check::group(&request.group_id, "group_id")?;
+    let group = check::Ids::stored(groups).group(&request.group_id, "group_id")?;
     if request.topics.is_empty() {
         return Err(ApiError::invalid("topics", "name at least one topic"));
     }

@@ -2,7 +2,7 @@
 //! coordinator.
 
 use super::{call, check, cursor};
-use crate::access::Caller;
+use crate::access::{Caller, Protocol};
 use crate::byte_budget::Charge;
 use crate::coordinator::{Subject, answer_budget};
 use crate::group::Groups;
@@ -25,7 +25,7 @@ pub async fn heartbeat(
     caller: &Caller,
     mut request: v1::HeartbeatRequest,
 ) -> Result<v1::HeartbeatResponse, ApiError> {
-    let group = check::heartbeat(&request)?;
+    let group = check::heartbeat(&request, check::Ids::of(groups, caller))?;
     if request.member_epoch < MemberEpoch::JOIN.0 {
         call::leave(groups, caller, &group, request.clone()).await?;
         return Ok(v1::HeartbeatResponse { member_epoch: request.member_epoch, ..Default::default() });
@@ -46,9 +46,9 @@ pub async fn leave(
     caller: &Caller,
     request: v1::LeaveRequest,
 ) -> Result<v1::LeaveResponse, ApiError> {
-    let group = check::group(&request.group_id, "group_id")?;
-    check::member(&request.member_id, "member_id")?;
-    let instance = check::instance(&request.instance_id, "instance_id")?;
+    let group = check::Ids::of(groups, caller).group(&request.group_id, "group_id")?;
+    check::Ids::of(groups, caller).member(&request.member_id, "member_id")?;
+    let instance = check::Ids::of(groups, caller).instance(&request.instance_id, "instance_id")?;
     if request.for_now && instance.is_none() {
         return Err(ApiError::invalid("for_now", "only a static member can come back; name its instance_id"));
     }
@@ -142,17 +142,19 @@ pub async fn commit(
     mut request: v1::CommitOffsetsRequest,
     kind: CommitKind<'_>,
 ) -> Result<(v1::CommitOffsetsResponse, Charge), ApiError> {
-    let group = check::group(&request.group_id, "group_id")?;
-    check::instance(&request.instance_id, "instance_id")?;
+    let group = check::Ids::of(groups, caller).group(&request.group_id, "group_id")?;
+    check::Ids::of(groups, caller).instance(&request.instance_id, "instance_id")?;
     if !request.member_id.is_empty() {
-        check::member(&request.member_id, "member_id")?;
+        check::Ids::of(groups, caller).member(&request.member_id, "member_id")?;
     }
     if !request.cursor.is_empty() {
         return commit_cursor(groups, caller, request, kind).await;
     }
     check::offsets(&request.offsets, "offsets")?;
     let is_single = request.offsets.len() == 1;
-    request.cursor.clear();
+    if caller.protocol == Protocol::Kafka {
+        name_set_aside_topics(groups, &mut request.offsets).await;
+    }
     let mut charge = answer_budget::charge_commit_results(&groups.answers, request.offsets.len());
     let joined = kind.begin(groups, caller, &group).await?;
     let answer = kind.commit(groups, caller, &group, joined.as_ref(), request).await?;
@@ -166,6 +168,21 @@ pub async fn commit(
     }
 }
 
+/// Gives the ids of set-aside topics to their offsets, so that the coordinator stores them. A member commits when it
+/// loses the partitions of such a topic.
+async fn name_set_aside_topics(groups: &Groups, offsets: &mut [v1::OffsetToCommit]) {
+    if offsets.iter().all(|offset| groups.engine.known_topic(&offset.topic).is_some()) {
+        return;
+    }
+    let set_aside = groups.forwarder.local.set_aside_topics().await;
+    for offset in offsets {
+        if let Some(topic) = set_aside.get(&offset.topic).filter(|topic| offset.partition < topic.partitions)
+        {
+            offset.topic_id = topic.id.0.to_vec().into();
+        }
+    }
+}
+
 async fn commit_cursor(
     groups: &Groups,
     caller: &Caller,
@@ -175,7 +192,7 @@ async fn commit_cursor(
     if !request.offsets.is_empty() {
         return Err(ApiError::invalid("offsets", "commit either offsets or a cursor, not both"));
     }
-    let group = check::group(&request.group_id, "group_id")?;
+    let group = check::Ids::of(groups, caller).group(&request.group_id, "group_id")?;
     let cursor = cursor::Cursor::decode(&request.cursor, &request.group_id, &request.member_id)?;
     let mut charge = answer_budget::charge_commit_results(&groups.answers, cursor.partitions.len());
     // Commit all offsets of the cursor, in the order of topic and partition, even those that the cursor has
@@ -226,10 +243,20 @@ pub async fn fetch_offsets(
     caller: &Caller,
     mut request: v1::FetchOffsetsRequest,
 ) -> Result<(v1::FetchOffsetsResponse, Charge), ApiError> {
-    let group = check::group(&request.group_id, "group_id")?;
+    let group = check::Ids::stored(groups).group(&request.group_id, "group_id")?;
     if !request.member_id.is_empty() {
-        check::member(&request.member_id, "member_id")?;
+        check::Ids::of(groups, caller).member(&request.member_id, "member_id")?;
     }
     request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
-    call::fetch_offsets(groups, caller, &group, request).await
+    let (mut answer, charge) = call::fetch_offsets(groups, caller, &group, request).await?;
+    // Kafka's clients get the offsets of missing topics too. Only those of topics that are deleted must go.
+    let exists = |offset: &v1::CommittedOffset| groups.engine.known_topic(&offset.topic).is_some();
+    if caller.protocol == Protocol::Kafka
+        && !answer.offsets.iter().all(exists)
+        && groups.forwarder.local.wait_for_current_metadata().await
+    {
+        let set_aside = groups.forwarder.local.set_aside_topics().await;
+        answer.offsets.retain(|offset| exists(offset) || set_aside.contains_key(&offset.topic));
+    }
+    Ok((answer, charge))
 }

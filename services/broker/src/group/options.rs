@@ -111,10 +111,10 @@ impl Options {
         };
         let auto_commit = Duration::from_millis(auto_commit.into());
         Ok(Options {
-            group: check::group(&options.group_id, &at("group_id"))?,
-            member: check::member(&member, &at("member_id"))?,
+            group: check::Ids::OF_GRPC.group(&options.group_id, &at("group_id"))?,
+            member: check::Ids::OF_GRPC.member(&member, &at("member_id"))?,
             life: rand::random(),
-            instance: check::instance(&options.instance_id, &at("instance_id"))?,
+            instance: check::Ids::OF_GRPC.instance(&options.instance_id, &at("instance_id"))?,
             subscription: check::subscription(&subscription_message, &at("subscription"))?,
             subscription_message,
             client_id: options.client_id,

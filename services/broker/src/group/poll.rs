@@ -193,8 +193,8 @@ impl<'a> Polling<'a> {
         caller: &'a Caller,
         request: &v1::PollRequest,
     ) -> Result<Polling<'a>, ApiError> {
-        let group = check::group(&request.group_id, "group_id")?;
-        let member = check::member(&request.member_id, "member_id")?;
+        let group = check::Ids::OF_GRPC.group(&request.group_id, "group_id")?;
+        let member = check::Ids::OF_GRPC.member(&request.member_id, "member_id")?;
         let cursor = Cursor::decode(&request.cursor, &request.group_id, &request.member_id)?;
         let paused = paused(groups, &request.paused)?;
         let new_subscription = request.subscription.clone();

@@ -28,7 +28,7 @@ pub async fn reset(
     caller: &Caller,
     request: v1::ResetOffsetsRequest,
 ) -> Result<(v1::ResetOffsetsResponse, Charge), ApiError> {
-    let group = check::group(&request.group_id, "group_id")?;
+    let group = check::Ids::stored(groups).group(&request.group_id, "group_id")?;
     let to = request.to.as_ref().ok_or_else(|| {
         ApiError::invalid("to", "name a position, an offset, or the number of records to shift by")
     })?;

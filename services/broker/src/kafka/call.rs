@@ -5,14 +5,14 @@ use crate::byte_budget::Charge;
 use crate::operations::{Answer, Operations};
 use crate::produce::request::MAX_TIMEOUT_MS;
 use crate::read::ahead::ReadAhead;
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::stored_read::{StoredFetch, StoredPartition};
-use thalweg_core::transaction::TransactionalWrite;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_core::topic_changes::SetAsideTopics;
+use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_core::{LeaderEpoch, Offset, TopicId};
 use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
 use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
@@ -118,16 +118,11 @@ impl thalweg_kafka::Operations for Call {
 
     fn append(
         &self,
-        topic: &str,
-        partition: i32,
-        batch: Bytes,
+        batch: BatchToWrite<'_>,
         replicated_within: Option<Duration>,
     ) -> Result<Appended, ApiError> {
         let acks = if replicated_within.is_some() { Acks::All } else { Acks::Leader };
-        Ok(self.appended(
-            self.operations.append(&self.caller, topic, partition, batch, acks)?,
-            replicated_within,
-        ))
+        Ok(self.appended(self.operations.append(&self.caller, batch, acks)?, replicated_within))
     }
 
     fn fetch_stored(
@@ -174,8 +169,38 @@ impl thalweg_kafka::Operations for Call {
         Box::pin(async move { Ok(self.message(self.operations.classic_group(&self.caller, call).await?)) })
     }
 
-    fn has_transactions(&self) -> bool {
-        self.operations.has_shared_epochs()
+    fn feature_level(&self) -> u16 {
+        self.operations.feature_level()
+    }
+
+    fn invalid_records(&self, topic: &str, batch: &[u8]) -> Vec<(i32, ApiError)> {
+        self.operations.invalid_records(&self.caller, topic, batch)
+    }
+
+    fn wait_until_readable<'a>(&'a self, partitions: &'a [(&'a str, i32)]) -> BoxFuture<'a, ()> {
+        Box::pin(self.operations.wait_until_readable(partitions))
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<String> {
+        self.operations.topic_name(id)
+    }
+
+    fn set_aside_topics(&self) -> BoxFuture<'_, Arc<SetAsideTopics>> {
+        Box::pin(self.operations.set_aside_topics())
+    }
+
+    fn epoch_of_record(&self, topic: &str, partition: i32, offset: Offset) -> Option<LeaderEpoch> {
+        self.operations.epoch_of_record(&self.caller, (topic, partition), offset)
+    }
+
+    fn producers_of_replica(&self, topic: &str, partition: i32) -> Result<Vec<v1::ProducerState>, ApiError> {
+        let (producers, charge) = self.operations.producers_of_replica(&self.caller, topic, partition)?;
+        self.keep(charge);
+        Ok(producers)
+    }
+
+    fn describe_quorum(&self) -> Outcome<'_, internal::DescribeQuorumResponse> {
+        Box::pin(self.operations.describe_quorum(&self.caller))
     }
 
     fn add_to_transaction<'a>(

@@ -8,7 +8,7 @@ use super::call::Call;
 use super::frames::{Frames, SMALL_BYTES};
 use super::login::Login;
 use super::socket::{self, Outgoing};
-use crate::access::Caller;
+use crate::access::{Caller, Protocol};
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::kafka::metrics::KafkaMetrics;
 use crate::read::ahead::ReadAhead;
@@ -19,7 +19,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::stored_read::Piece;
 use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Session};
 use thalweg_runtime::server::Accepted;
 use tokio::io::AsyncRead;
@@ -73,7 +72,7 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let login_ended = login.ended();
     let (from, to) = socket::split(io, port.server.stall_timeout);
-    let ahead = Arc::new(ReadAhead::new(to.sends_files()));
+    let ahead = Arc::new(ReadAhead::default());
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(to, to_answer, &port.metrics);
     tokio::pin!(answering);
@@ -127,7 +126,7 @@ async fn begin_all(
         let mut call = None;
         if head.kind != Kind::Greeting {
             let access = login.access().await?.for_call(format_args!("kafka/{}", head.name));
-            let caller = Caller::client(access, login.address, None);
+            let caller = Caller { protocol: Protocol::Kafka, ..Caller::client(access, login.address, None) };
             call =
                 Some(Arc::new(Call::new(Arc::clone(&port.operations), caller, head.kind, Arc::clone(ahead))));
         }
@@ -147,7 +146,6 @@ async fn begin_all(
         }
         let slot = begun.reserve().await.map_err(|_| End::Closed)?;
         let frame = read_frame(port, &mut frames, head).await?;
-        login.note_request();
         ends_with_connection.store(head.ends_with_connection, Ordering::Relaxed);
         let bytes = in_flight.charge(frame.len());
         let (answer, refusal) = match &call {
@@ -205,7 +203,7 @@ async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics:
             let response = unsent.send_unless_ready(&mut to, answer).await??;
             metrics.answered(api, since.elapsed());
             if let Some(call) = &held.call {
-                call.count_response(response.iter().map(Piece::size).sum());
+                call.count_response(response.iter().map(Bytes::len).sum());
             }
             unsent.pieces.extend(response);
             unsent.held.push(held);
@@ -219,7 +217,7 @@ async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics:
 /// Responses that are not written to the socket yet.
 #[derive(Default)]
 struct Unsent {
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<Bytes>,
     held: Vec<Held>,
 }
 

@@ -36,8 +36,6 @@ pub struct Frames<'a, R> {
     port: &'a KafkaPort,
     from: R,
     buffer: BytesMut,
-    /// How long the next request may take to begin.
-    idle_timeout: Duration,
     /// Whether [`Frames::is_closed`] was called before.
     was_checked: bool,
 }
@@ -45,13 +43,7 @@ pub struct Frames<'a, R> {
 impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
     /// Reads from a new connection.
     pub fn new(port: &'a KafkaPort, from: R) -> Frames<'a, R> {
-        Frames {
-            port,
-            from,
-            buffer: BytesMut::new(),
-            idle_timeout: port.server.handshake_timeout,
-            was_checked: false,
-        }
+        Frames { port, from, buffer: BytesMut::new(), was_checked: false }
     }
 
     /// Waits for the next request. Returns what its first bytes tell. Time counts as idle only after
@@ -64,7 +56,7 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
             if self.buffer.capacity() - self.buffer.len() < SMALL_BYTES / 16 {
                 self.buffer.reserve(SMALL_BYTES);
             }
-            match self.read(Instant::now() + self.idle_timeout).await {
+            match self.read(Instant::now() + IDLE_TIMEOUT).await {
                 Err(End::Silent) if is_busy() => {}
                 read => read?,
             }
@@ -96,7 +88,6 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
         if self.buffer.len() < len {
             self.read_rest(len).await?;
         }
-        self.idle_timeout = IDLE_TIMEOUT;
         let frame = self.buffer.split_to(len).freeze();
         if len > SMALL_BYTES {
             // What follows must not keep the large buffer alive.
@@ -109,7 +100,7 @@ impl<'a, R: AsyncRead + Unpin> Frames<'a, R> {
     async fn read_rest(&mut self, len: usize) -> Result<(), End> {
         let budget = &self.port.half_received;
         let (mut held, mut turn) = (budget.charge(0), None);
-        let stall_timeout = self.port.server.stall_timeout.unwrap_or(IDLE_TIMEOUT).min(self.idle_timeout);
+        let stall_timeout = self.port.server.stall_timeout.unwrap_or(IDLE_TIMEOUT);
         while self.buffer.len() < len {
             if len > SMALL_BYTES && turn.is_none() && !budget.has_room() {
                 turn = budget.room_or_turn().await.map(|permit| (permit, Instant::now() + TURN_TIMEOUT));

@@ -36,25 +36,23 @@ impl<'a> Login<'a> {
         certificate: Option<Result<PeerName, RefusedCertificate>>,
         handshake: OpenHandshake,
     ) -> Login<'a> {
-        Login {
+        let login = Login {
             port,
             address,
             certificate,
             handshake,
             connection: RequestConnection::default(),
             access: watch::Sender::new(None),
+        };
+        // A connection that needs no login may wait before its first request, as long as any idle one.
+        if !login.needs_sasl() {
+            login.handshake.end();
         }
+        login
     }
 
     fn needs_sasl(&self) -> bool {
         self.port.operations.access_control().refuses() && !matches!(self.certificate, Some(Ok(_)))
-    }
-
-    /// Notes that the peer has sent a request. Unless it must log in, the connection is then no longer half open.
-    pub fn note_request(&self) {
-        if !self.needs_sasl() {
-            self.handshake.end();
-        }
     }
 
     /// Waits until the connection must end: the peer has not logged in in time, or its credential has ended.

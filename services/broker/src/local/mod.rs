@@ -2,6 +2,7 @@
 
 pub mod acks;
 pub mod flush_times;
+mod set_aside;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
@@ -32,6 +33,8 @@ pub struct Local {
     pub in_flight: Arc<ByteBudget>,
     /// The expiry times of the certificates of controllers and coordinators. Other brokers report their own.
     pub other_certificates: ArcSwap<Vec<Expiry>>,
+    /// What [`Local::set_aside_topics`] has found last.
+    pub last_set_aside: set_aside::LastSetAside,
 }
 
 impl Local {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use thalweg_core::config::CATALOGUE;
+use thalweg_core::config::{Overrides, described_keys};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::balance::stuck_drains;
 use thalweg_core::metadata::{BrokerRegistration, CoordinatorRegistration, MetadataImage, TopicImage};
@@ -145,11 +145,11 @@ pub fn metadata(image: &MetadataImage, names: &[String]) -> Result<v1::MetadataR
 /// The complete configuration of a topic, or the defaults if `name` is empty.
 pub fn configs(image: &MetadataImage, name: &str) -> Result<v1::DescribeConfigsResponse, ApiError> {
     let overrides = match name {
-        "" => None,
-        name => Some(&image.topic(name).ok_or_else(|| unknown_topic(name))?.overrides),
+        "" => &Overrides::new(),
+        name => &*image.topic(name).ok_or_else(|| unknown_topic(name))?.overrides,
     };
-    let configs = CATALOGUE.iter().map(|key| {
-        let set = overrides.and_then(|overrides| overrides.get(key.name));
+    let configs = described_keys(overrides).map(|key| {
+        let set = overrides.get(key.name);
         v1::ConfigEntry {
             name: key.name.to_owned(),
             value: set.cloned().unwrap_or_else(|| key.default.to_owned()),

@@ -31,7 +31,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_proto::internal::v1::{ClassicCall, ClassicReply};
+use thalweg_proto::internal::v1::{ClassicCall, ClassicReply, DescribeQuorumResponse};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -148,6 +148,12 @@ impl Operations {
             .ok()
             .and_then(|mut answer| answer.results.pop())
             .filter(|result| result.error.is_none()))
+    }
+
+    /// The state of the controllers' Raft group.
+    pub async fn describe_quorum(&self, caller: &Caller) -> Result<DescribeQuorumResponse, ApiError> {
+        caller.access.check(Operation::Describe, Resource::CLUSTER)?;
+        self.local.controller.describe_quorum(self.local.config.intervals.controller_call).await
     }
 
     /// Counts an encoded answer against the memory for answers, until the charge is dropped.

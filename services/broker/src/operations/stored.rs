@@ -4,20 +4,28 @@ use super::Operations;
 use crate::access::Caller;
 use crate::byte_budget::Charge;
 use crate::local::acks::{timed_out, wait_for_acks};
-use crate::produce::batch;
+use crate::produce::{batch, topic_settings};
 use crate::read::ahead::ReadAhead;
 use crate::read::stored;
-use bytes::Bytes;
+use crate::transaction::partition::to_proto;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::stored_read::StoredFetch;
-use thalweg_core::{LeaderEpoch, Offset, TopicPartition};
-use thalweg_partition::append::{Acks, Progress, Write};
+use thalweg_core::topic_changes::SetAsideTopics;
+use thalweg_core::transaction::BatchToWrite;
+use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicPartition};
+use thalweg_partition::append::{Acks, Progress, Write, invalid_records};
 use thalweg_partition::engine::check_epoch;
+use thalweg_partition::replicas::Lookup;
+use thalweg_partition::transaction::producers;
 use thalweg_partition::{DirState, errors};
-use thalweg_proto::ApiError;
+use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use tokio::time::Instant;
+
+/// The longest wait in [`Operations::wait_until_readable`].
+const READABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Operations {
     /// Waits until the broker has room for more writes that are not acknowledged.
@@ -29,14 +37,85 @@ impl Operations {
     pub fn append(
         &self,
         caller: &Caller,
-        topic: &str,
-        partition: i32,
-        batch: Bytes,
+        batch: BatchToWrite<'_>,
         acks: Acks,
     ) -> Result<(Write, Charge), ApiError> {
         let writes = &self.writes;
-        let charge = writes.in_flight.charge(batch.len());
-        Ok((batch::append(writes, &caller.access, topic, partition, batch, acks)?, charge))
+        let charge = writes.in_flight.charge(batch.bytes.len());
+        Ok((batch::append(writes, &caller.access, batch, acks)?, charge))
+    }
+
+    /// The records for which a topic has refused a batch, each with its index and its error.
+    pub fn invalid_records(&self, caller: &Caller, topic: &str, batch: &[u8]) -> Vec<(i32, ApiError)> {
+        let (engine, max_bytes) = (&self.local.engine, self.local.config.limits.max_inflated_bytes);
+        let settings = topic_settings(&engine.metadata, topic);
+        let settings = settings.filter(|_| caller.access.may(Operation::Write, Resource::topic(topic)));
+        settings.map_or_else(Vec::new, |settings| {
+            invalid_records(batch, &settings, max_bytes, engine.clock.now())
+        })
+    }
+
+    /// Waits until readers can see the present records of those partitions that only this broker has in sync. Kafka
+    /// shows such a record when it acknowledges it with `acks=1`. Here it must be on the disk first.
+    pub async fn wait_until_readable(&self, partitions: &[(&str, i32)]) {
+        let led =
+            partitions.iter().filter_map(|(topic, index)| self.local.engine.led_here(topic, *index).ok());
+        let newest = Vec::from_iter(led.filter_map(|partition| Write::newest_if_alone(&partition)));
+        let readable = async {
+            for write in &newest {
+                wait_for_acks(write, Acks::All).await;
+            }
+        };
+        // With a slow disk, the caller gets what is there.
+        let _ = tokio::time::timeout(READABLE_TIMEOUT, readable).await;
+    }
+
+    /// The name of the topic with this id. It must not reach a caller who may not see the topic.
+    pub fn topic_name(&self, id: TopicId) -> Option<String> {
+        self.local.engine.metadata.image().topic_by_id(id).map(|topic| topic.name.to_string())
+    }
+
+    /// The topics that are set aside. Their names must not reach a caller who may not see them.
+    pub async fn set_aside_topics(&self) -> Arc<SetAsideTopics> {
+        self.local.set_aside_topics().await
+    }
+
+    /// The cluster's feature level.
+    pub fn feature_level(&self) -> u16 {
+        self.local.engine.metadata.image().feature_level()
+    }
+
+    /// The leader epoch of the record at an offset, if this broker leads the partition and knows it.
+    pub fn epoch_of_record(
+        &self,
+        caller: &Caller,
+        (topic, partition): (&str, i32),
+        offset: Offset,
+    ) -> Option<LeaderEpoch> {
+        let found = self.local.engine.led_here(topic, partition).ok();
+        found
+            .filter(|_| caller.access.may(Operation::Describe, Resource::topic(topic)))?
+            .log()
+            .epoch_of_record(offset)
+    }
+
+    /// The producers that this broker's replica of a partition knows, whether or not it leads.
+    pub fn producers_of_replica(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        partition: i32,
+    ) -> Result<(Vec<v1::ProducerState>, Charge), ApiError> {
+        caller.access.check(Operation::Read, Resource::topic(topic))?;
+        let engine = &self.local.engine;
+        let replica = match engine.replicas.find(topic, PartitionId(partition)) {
+            Lookup::Found(replica) if engine.is_current(&replica) => replica,
+            Lookup::Failed(error) => return Err(error),
+            _ => return Err(engine.not_led_here(topic, partition)),
+        };
+        let producers = Vec::from_iter(producers(&replica, false, usize::MAX).into_iter().map(to_proto));
+        let charge = self.local.answers.charge(size_of_val(&producers[..]));
+        Ok((producers, charge))
     }
 
     /// Waits until the in-sync replicas have a write, at most until then.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::MetadataStore;
 use thalweg_core::{ErrorCode, Moment, Offset, PartitionId, Timestamp};
-use thalweg_partition::append::{BatchToAppend, Progress, SharedEpochRules, Write, append_batch};
+use thalweg_partition::append::{BatchToAppend, Progress, SequenceRules, Write, append_batch};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::trace::AppendSpan;
@@ -60,8 +60,8 @@ pub struct Appender {
     last: Option<(String, i32, Arc<Partition>)>,
     // Whether the partition has joined the transaction of the request that is being appended.
     joined: bool,
-    // Set if that transaction may end without a new epoch.
-    shared_epoch: Option<SharedEpochRules>,
+    // How the sequences of that request are checked.
+    rules: SequenceRules,
     // The trace context of that request.
     caller: Option<SpanContext>,
 }
@@ -76,7 +76,7 @@ struct RequestedTopic<'a> {
 impl Appender {
     /// Creates an appender for the requests of that writer.
     pub fn new(writer: Writer) -> Appender {
-        Appender { writer, last: None, joined: false, shared_epoch: None, caller: None }
+        Appender { writer, last: None, joined: false, rules: SequenceRules::FromZero, caller: None }
     }
 
     /// The transaction that the coordinator must add the partition to before the request is appended. `None`
@@ -198,8 +198,8 @@ impl Appender {
         let caller = self.caller.as_ref();
         let span = caller.and_then(|caller| AppendSpan::begin(tracing, caller, partition, &role));
         let span = span.as_ref();
-        let (joined, shared_epoch) = (self.joined, self.shared_epoch);
-        let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, shared_epoch, span };
+        let (joined, rules) = (self.joined, self.rules);
+        let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, span };
         let now = Moment { wall: now, steady: writes.engine.clock.steady() };
         writes.engine.bulk_reads.wrote(partition.topic_partition().topic.as_str());
         append_batch(partition, &role, incoming, now).map_err(|error| {

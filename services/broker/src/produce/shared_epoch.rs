@@ -8,8 +8,8 @@ use crate::transaction::join::{Transaction, join_in_shared_epoch, write_markers}
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::batch::BatchHeader;
-use thalweg_core::transaction::{TransactionalBatch, TransactionalWrite};
-use thalweg_partition::append::{SharedEpochRules, Write};
+use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_partition::append::{SequenceRules, SharedEpochRules, Write};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::transaction::must_confirm;
@@ -50,10 +50,10 @@ pub async fn append(
     write: TransactionalWrite<'_>,
 ) -> Vec<Result<Write, ApiError>> {
     let mut transaction = None;
-    let mut admit = |batch: &TransactionalBatch<'_>| -> Result<(Arc<Partition>, bool), ApiError> {
+    let mut admit = |batch: &BatchToWrite<'_>| -> Result<(Arc<Partition>, bool), ApiError> {
         caller.access.check(Operation::Write, Resource::transactional_id(write.id))?;
         check_topic(writes, caller, batch.topic)?;
-        let partition = writes.engine.led_here(batch.topic, batch.partition)?;
+        let partition = writes.engine.led_here_of(batch.topic, batch.topic_id, batch.partition)?;
         let header = BatchHeader::parse(&batch.bytes).map_err(|error| errors::of_batch(&error, "records"))?;
         let own = Transaction::named(write.id, header.producer_id.get(), header.producer_epoch.get().into())?;
         let joins =
@@ -86,7 +86,7 @@ pub async fn append(
         None => None,
     };
     let mut appender = Appender::new(Writer::Client(caller.access.clone()));
-    let mut append = async |batch: TransactionalBatch<'_>, admitted: Result<_, ApiError>, before| {
+    let mut append = async |batch: BatchToWrite<'_>, admitted: Result<_, ApiError>, before| {
         let is_overtaken = last_marker(&admitted) != before;
         let (partition, joins): (Arc<Partition>, bool) = admitted?;
         let joined = joined.as_ref().filter(|_| joins).map(|joined| joined.as_ref().map_err(ApiError::clone));
@@ -98,7 +98,7 @@ pub async fn append(
             }
             None => Vec::new(),
         };
-        appender.shared_epoch = Some(SharedEpochRules {
+        appender.rules = SequenceRules::SharedEpoch(SharedEpochRules {
             confirmed_after: joined.map(|(_, joined)| joined.last_marker),
             began_after: joined.and_then(|(_, joined)| joined.began_after),
             may_start_anywhere: batch.may_start_anywhere,

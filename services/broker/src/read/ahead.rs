@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::stored_read::StoredPartition;
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_partition::read::{ReadLimits, StoredRead, read_stored, read_stored_in_place, update_ends};
+use thalweg_partition::read::{ReadLimits, StoredRead, read_stored, update_ends};
 use thalweg_partition::replicas::Partition;
 use tokio::sync::Notify;
 
@@ -35,9 +35,8 @@ pub(super) struct Ahead {
 }
 
 /// What is read ahead for one connection.
+#[derive(Default)]
 pub struct ReadAhead {
-    /// Whether the connection can send batches from their file.
-    sends_files: bool,
     state: Mutex<State>,
     filled: Notify,
 }
@@ -51,11 +50,6 @@ struct State {
 }
 
 impl ReadAhead {
-    /// With `sends_files`, batches stay in their file if they can (ADR 44).
-    pub fn new(sends_files: bool) -> ReadAhead {
-        ReadAhead { sends_files, state: Mutex::default(), filled: Notify::new() }
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         // Each entry is valid by itself, so a poisoned lock still guards valid data.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -73,15 +67,12 @@ impl ReadAhead {
             if local.answers.used() > local.config.limits.fetch_answers_bytes / 4 {
                 return;
             }
-            let limits = ReadLimits { max_bytes, whole_first: false, checked: 0 };
+            let limits = ReadLimits { max_bytes, whole_first: false };
             let mut found = StoredPartition::unknown();
             let Position { partition, offset, committed_only, .. } = &at;
-            let in_place =
-                || read_stored_in_place(partition, *offset, *committed_only, max_bytes, &mut found);
             // After an error, the request reads by itself and gets the error.
-            let read = (self.sends_files.then(in_place).flatten())
-                .or_else(|| read_stored(partition, *offset, *committed_only, limits, &mut found).ok());
-            if let Some(read) = read.filter(|read| read.bytes > 0) {
+            let read = read_stored(partition, *offset, *committed_only, limits, &mut found).ok();
+            if let Some(read) = read.filter(|read| read.records > 0) {
                 let (key, _bytes) = (Arc::as_ptr(&at.partition).addr(), local.answers.charge(read.bytes));
                 state.read.insert(key, Ahead { at, found, read, _bytes });
                 self.filled.notify_one();

@@ -221,13 +221,7 @@ impl LongPoll {
                 self.out_of_budget = true;
                 return;
             }
-            let amount = Amount {
-                max_bytes: left,
-                whole_first: first,
-                max_records: u64::MAX,
-                until: None,
-                checked: usize::from(first),
-            };
+            let amount = Amount { max_bytes: left, whole_first: first, max_records: u64::MAX, until: None };
             match read(&entry.partition, entry.next, &read_options, amount, &mut Vec::new()) {
                 Ok(None) => return,
                 Ok(Some(mut chunk)) => {

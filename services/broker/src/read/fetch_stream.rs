@@ -131,8 +131,6 @@ impl FetchStream {
             whole_first: true,
             max_records: self.credit.records().map_or(u64::MAX, |records| records.unsigned_abs()),
             until: None,
-            // The reader sets this, because it knows which read is the first.
-            checked: 0,
         };
         loop {
             let PartitionRead { topic, index, tag, outcome, unconfirmed } =

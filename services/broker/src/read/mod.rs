@@ -89,10 +89,6 @@ pub struct Amount {
     pub max_records: u64,
     /// Stop before this offset.
     pub until: Option<Offset>,
-    /// How many batches have their checksum verified, counted from the first. A reader that finds a damaged
-    /// batch asks for it again. So it is enough to verify the first batches of a read for the broker to
-    /// notice the damage.
-    pub checked: usize,
 }
 
 /// Data of one partition.
@@ -172,12 +168,7 @@ pub fn read(
     amount: Amount,
     scratch: &mut Vec<u8>,
 ) -> Result<Option<Chunk>, ApiError> {
-    let limits = ReadLimits {
-        max_bytes: amount.max_bytes,
-        whole_first: amount.whole_first,
-        // A reader cannot verify plain records itself, because they have no checksum.
-        checked: if options.format == Format::Records { usize::MAX } else { amount.checked },
-    };
+    let limits = ReadLimits { max_bytes: amount.max_bytes, whole_first: amount.whole_first };
     let mut from = from;
     loop {
         let Some(mut read) = read_batches(partition, from, options.bound, limits)? else { return Ok(None) };

@@ -32,8 +32,6 @@ struct Assigned {
     tag: u64,
     next: Offset,
     until: Option<Offset>,
-    // Whether any data was read since the assignment.
-    is_read: bool,
     is_ready: bool,
     registration: Registration,
 }
@@ -94,7 +92,7 @@ impl Reader {
         let registration = partition.register(self.waiter.slot(at));
         self.by_name.insert((topic.clone(), index), at);
         self.slots[at as usize] =
-            Some(Assigned { topic, index, tag, next, until, is_read: false, is_ready: true, registration });
+            Some(Assigned { topic, index, tag, next, until, is_ready: true, registration });
         self.ready.push_back(at);
     }
 
@@ -133,11 +131,7 @@ impl Reader {
             let outcome = match leading {
                 None => Err(local.engine.not_led_here(&assigned.topic, assigned.index)),
                 Some(epoch) => {
-                    let amount = Amount {
-                        until: assigned.until,
-                        checked: if assigned.is_read { 0 } else { usize::MAX },
-                        ..amount
-                    };
+                    let amount = Amount { until: assigned.until, ..amount };
                     let outcome = read(partition, assigned.next, &self.options, amount, &mut self.scratch);
                     let needs_confirmation = outcome.as_ref().is_err_and(is_beyond_end);
                     unconfirmed = needs_confirmation.then(|| (Arc::clone(partition), epoch));
@@ -147,7 +141,7 @@ impl Reader {
             let outcome = match outcome {
                 Ok(None) => continue,
                 Ok(Some(chunk)) => {
-                    (assigned.next, assigned.is_read) = (chunk.next_offset, true);
+                    assigned.next = chunk.next_offset;
                     // More data is left, so the partition queues behind the others.
                     if chunk.next_offset < chunk.readable_end {
                         assigned.is_ready = true;

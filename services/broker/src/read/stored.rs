@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::stored_read::{StoredFetch, StoredPartition, WantedPartition};
+use thalweg_core::stored_read::{StoredFetch, StoredPartition, WantedPartition, WantedTopic};
 use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{ReadLimits, read_stored, wait_until_settled};
@@ -39,7 +39,7 @@ pub async fn fetch(
                 Ok(()) if entries.len() >= MAX_PARTITIONS => {
                     Err(ApiError::invalid("partitions", format!("name at most {MAX_PARTITIONS} partitions")))
                 }
-                Ok(()) => Entry::find(local, &topic.name, *wanted),
+                Ok(()) => Entry::find(local, topic, *wanted),
             });
         }
     }
@@ -52,8 +52,8 @@ pub async fn fetch(
         let _ = tokio::time::timeout_at(until, local.answers.room()).await;
     }
     let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
-    let mut reading =
-        Reading { local, request: &request, ahead, max_bytes, is_cut: false, held: local.answers.charge(0) };
+    let held = local.answers.charge(0);
+    let mut reading = Reading { local, request: &request, ahead, max_bytes, is_cut: false, records: 0, held };
     entries.iter_mut().flatten().for_each(|entry| reading.read(entry));
     let are_all_readable =
         entries.iter().all(|entry| entry.as_ref().is_ok_and(|entry| entry.error.is_none()));
@@ -80,6 +80,7 @@ struct Entry {
     next: Offset,
     max_bytes: usize,
     bytes: usize,
+    records: u64,
     /// Whether there is more than was read.
     is_behind: bool,
     /// Whether no further batch may be added.
@@ -89,8 +90,9 @@ struct Entry {
 }
 
 impl Entry {
-    fn find(local: &Local, topic: &str, wanted: WantedPartition) -> Result<Entry, ApiError> {
-        let partition = local.engine.led_here(topic, wanted.partition)?;
+    fn find(local: &Local, topic: &WantedTopic, wanted: WantedPartition) -> Result<Entry, ApiError> {
+        let id = topic.id.as_ref().map_or(&[][..], |id| &id.0);
+        let partition = local.engine.led_here_of(&topic.name, id, wanted.partition)?;
         let epoch = partition.role().leader_epoch;
         check_epoch(wanted.leader_epoch, epoch)?;
         let WantedPartition { offset: next, max_bytes, .. } = wanted;
@@ -100,6 +102,7 @@ impl Entry {
             next,
             max_bytes,
             bytes: 0,
+            records: 0,
             is_behind: false,
             is_complete: false,
             found: StoredPartition::unknown(),
@@ -129,13 +132,16 @@ struct Reading<'a> {
     max_bytes: usize,
     /// Whether a limit has kept data out of the answer. Waiting cannot help then.
     is_cut: bool,
+    /// How many records and markers were read.
+    records: u64,
     /// The bytes that were read.
     held: Charge,
 }
 
 impl Reading<'_> {
     fn is_enough(&self) -> bool {
-        let bytes = self.held.bytes();
+        // A client that cannot advance at a batch without records would ask again at once.
+        let bytes = if self.records > 0 || self.is_cut { self.held.bytes() } else { 0 };
         bytes >= self.request.min_bytes || (self.is_cut && bytes > 0)
     }
 
@@ -159,17 +165,14 @@ impl Reading<'_> {
     /// Reads what a partition has, as far as the limits allow.
     fn read(&mut self, entry: &mut Entry) {
         while entry.error.is_none() && !entry.is_complete {
-            let is_first = self.held.bytes() == 0;
+            let is_first = self.records == 0;
             let left = entry
                 .max_bytes
                 .saturating_sub(entry.bytes)
                 .min(self.max_bytes.saturating_sub(self.held.bytes()));
             let has_room = self.local.answers.has_room();
-            let limits = ReadLimits {
-                max_bytes: if has_room { left } else { 0 },
-                whole_first: is_first && has_room,
-                checked: usize::from(is_first),
-            };
+            let limits =
+                ReadLimits { max_bytes: if has_room { left } else { 0 }, whole_first: is_first && has_room };
             let ahead = (entry.bytes == 0).then(|| self.ahead.take(&self.position(entry), limits.max_bytes));
             let committed_only = self.request.committed_only;
             let read = match ahead.flatten() {
@@ -193,7 +196,12 @@ impl Reading<'_> {
             if read.bytes > 0 {
                 entry.partition.traffic().read(read.records, read.bytes);
             }
+            if entry.records == 0 && read.records > 0 && entry.bytes > 0 {
+                // Records have arrived behind a batch without any.
+                entry.found.batches.remove(0);
+            }
             self.held.grow(read.bytes);
+            (self.records, entry.records) = (self.records + read.records, entry.records + read.records);
             entry.is_complete = read.must_end;
             (entry.next, entry.bytes, entry.is_behind) =
                 (read.next_offset, entry.bytes + read.bytes, read.has_more);

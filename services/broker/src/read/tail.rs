@@ -176,13 +176,8 @@ impl Tail {
                 self.done = true;
                 return Some(Err(errors::shutting_down()));
             }
-            let amount = Amount {
-                max_bytes: CHUNK_BYTES,
-                whole_first: true,
-                max_records: self.left,
-                until: None,
-                checked: 0,
-            };
+            let amount =
+                Amount { max_bytes: CHUNK_BYTES, whole_first: true, max_records: self.left, until: None };
             match self.reader.read_next(&self.local, amount) {
                 Some(mut result) => {
                     if let Ok(chunk) = &result.outcome

@@ -1,12 +1,18 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
+use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
 use thalweg_core::transaction::{Outcome, TransactionalId};
 use thalweg_core::{ProducerEpoch, ProducerId};
 use thalweg_proto::{ApiError, v1};
 
-/// Checks a transactional id.
+/// Checks a transactional id that may come from any protocol.
 pub fn transactional_id(id: &str, field: &str) -> Result<TransactionalId, ApiError> {
-    TransactionalId::new(id).map_err(|error| ApiError::invalid(field, error.to_string()))
+    transactional_id_up_to(MAX_KAFKA_ID_LEN, id, field)
+}
+
+/// Checks a transactional id that may have `max_len` bytes.
+pub fn transactional_id_up_to(max_len: usize, id: &str, field: &str) -> Result<TransactionalId, ApiError> {
+    TransactionalId::up_to(id, max_len).map_err(|error| ApiError::invalid(field, error.to_string()))
 }
 
 /// Checks the producer of a transaction.

@@ -14,7 +14,8 @@ pub async fn init_producer(
     caller: &Caller,
     request: v1::InitProducerRequest,
 ) -> Result<v1::InitProducerResponse, ApiError> {
-    let id = check::transactional_id(&request.transactional_id, "transactional_id")?;
+    let max_len = caller.max_id_len(&transactions.engine.metadata.image());
+    let id = check::transactional_id_up_to(max_len, &request.transactional_id, "transactional_id")?;
     if request.producer_id.is_some_and(|id| id != ProducerId::NONE.get()) {
         check::producer(request.producer_id(), request.producer_epoch.unwrap_or(-1))?;
     }

@@ -61,7 +61,8 @@ pub fn describe_producers(
     Ok(v1::DescribeProducersResponse { partitions })
 }
 
-fn to_proto(producer: ProducerSummary) -> v1::ProducerState {
+/// Converts a producer to the message of the API.
+pub fn to_proto(producer: ProducerSummary) -> v1::ProducerState {
     v1::ProducerState {
         producer_id: producer.producer_id.get(),
         producer_epoch: producer.producer_epoch.get().into(),

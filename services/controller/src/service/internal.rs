@@ -84,19 +84,26 @@ impl Internal {
         Internal { offsets_topic_replication_factor: u32::try_from(replicas).unwrap_or(0), ..self }
     }
 
-    /// The voters that do not answer the leading controller. Empty if no leader answers in time.
-    async fn silent_voters(&self, request: Request<wire::DescribeQuorumRequest>) -> Vec<u64> {
-        match self.router.route(request).await {
-            Ok(Route::Here(_)) => self.voters.known_silent().iter().map(|id| id.get()).collect(),
-            Ok(Route::There(leader, channel, request)) => {
+    /// What only the leading controller knows: the voters that do not answer it, and the last index of each member.
+    /// `None` if no leader answers in time.
+    async fn leaders_view(
+        &self,
+        request: Request<wire::DescribeQuorumRequest>,
+    ) -> Option<wire::DescribeQuorumResponse> {
+        match self.router.route(request).await.ok()? {
+            Route::Here(_) => {
+                let progress = self.quorum.progress().await.unwrap_or_default();
+                Some(wire::DescribeQuorumResponse {
+                    silent_voters: self.voters.known_silent().iter().map(|id| id.get()).collect(),
+                    last_indexes: progress.iter().map(|member| (member.id.get(), member.matched)).collect(),
+                    ..Default::default()
+                })
+            }
+            Route::There(leader, channel, request) => {
                 let mut client = ControllerServiceClient::new(channel);
                 let answer = self.router.answer(leader, client.describe_quorum(request));
-                match tokio::time::timeout(LEADER_TIMEOUT, answer).await {
-                    Ok(Ok(answer)) => answer.into_inner().silent_voters,
-                    Ok(Err(_)) | Err(_) => Vec::new(),
-                }
+                Some(tokio::time::timeout(LEADER_TIMEOUT, answer).await.ok()?.ok()?.into_inner())
             }
-            Err(_) => Vec::new(),
         }
     }
 
@@ -368,7 +375,8 @@ impl ControllerService for Internal {
         // The answer "other history" would stop the caller.
         self.router.check_cluster(&request)?;
         let asked = request.get_ref().clone();
-        let silent_voters = if asked.silent_voters { self.silent_voters(request).await } else { Vec::new() };
+        let of_leader = if asked.silent_voters { self.leaders_view(request).await } else { None };
+        let wire::DescribeQuorumResponse { silent_voters, last_indexes, .. } = of_leader.unwrap_or_default();
         let image = match asked.current {
             true => Some(self.quorum.current_image().await?),
             false => None,
@@ -393,6 +401,7 @@ impl ControllerService for Internal {
             other_history,
             offsets_topic_replication_factor: self.offsets_topic_replication_factor,
             silent_voters,
+            last_indexes,
         }))
     }
 }

@@ -6,8 +6,7 @@ use crate::mailboxes::{Call, Message};
 use crate::node::Node;
 use crate::reply_queue::{ReplyQueue, Responder};
 use crate::serving::{Groups, HostedShard, not_coordinator};
-use crate::shard::ClientOfCall;
-use crate::shard::{ShardCall, ShardId};
+use crate::shard::{ClientOfCall, Rules, ShardCall, ShardId};
 use crate::transactions::{IdCall, TransactionCall, TransactionConfig, TransactionShard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,6 +51,7 @@ pub fn dispatch(
             reader,
             reader_roles,
             reader_is_super_user,
+            is_from_kafka,
         } = call;
         if let Some(WireCall::Cancel(_)) = call {
             if let Some((shard, call)) = queue.find_call(id) {
@@ -66,8 +66,9 @@ pub fn dispatch(
         });
         let gives_up = until.map(|until| until.saturating_duration_since(node.started));
         let reader = parse_reader(&reader, &reader_roles, reader_is_super_user);
-        let what = reader
-            .and_then(|reader| parse_call(call, client_host, reader, gives_up, &node.config.transactions));
+        let rules = if is_from_kafka { Rules::Kafka } else { Rules::Own };
+        let client = reader.map(|reader| ClientOfCall { host: client_host.into(), reader, rules });
+        let what = client.and_then(|client| parse_call(call, client, gives_up, &node.config.transactions));
         let what = match what {
             Ok(what) => what,
             Err(error) => {
@@ -160,13 +161,13 @@ enum ParsedCall {
 /// Errors: `INVALID_REQUEST`, `UNSUPPORTED`.
 fn parse_call(
     call: Option<WireCall>,
-    client_host: String,
-    reader: Option<Reader>,
+    client: ClientOfCall,
     until: Option<Duration>,
     config: &TransactionConfig,
 ) -> Result<ParsedCall, ApiError> {
-    let group =
-        |id: &str, field: &str| GroupId::new(id).map_err(|error| ApiError::invalid(field, error.to_string()));
+    let group = |id: &str, field: &str| {
+        GroupId::of_any_protocol(id).map_err(|error| ApiError::invalid(field, error.to_string()))
+    };
     let single = |ids: &[String]| match ids {
         [id] => group(id, "group_ids"),
         _ => Err(ApiError::invalid("group_ids", "name exactly one group")),
@@ -175,28 +176,29 @@ fn parse_call(
         let message = "the call is not known; the coordinator may be older than the broker";
         return Err(ApiError::new(ErrorCode::Unsupported, message));
     };
+    let rules = client.rules;
+    let about_offsets = |(group, call)| {
+        (group, if rules == Rules::Kafka { ShardCall::OfKafka(Box::new(call)) } else { call })
+    };
     let (group, what) = match call {
         WireCall::Heartbeat(request) => {
             let group = group(&request.group_id, "group_id")?;
-            (
-                group,
-                ShardCall::Heartbeat { request, client: ClientOfCall { host: client_host.into(), reader } },
-            )
+            (group, ShardCall::Heartbeat { request, client })
         }
         WireCall::Classic(request) => {
-            (group(&request.group_id, "group_id")?, ShardCall::Classic { request, host: client_host.into() })
+            (group(&request.group_id, "group_id")?, ShardCall::Classic { request, client })
         }
         WireCall::CommitOffsets(request) => {
             let (group, member) = (group(&request.group_id, "group_id")?, request.member_id.clone());
-            for_member(group, member, reader, ShardCall::CommitOffsets(request))
+            about_offsets(for_member(group, member, client.reader, ShardCall::CommitOffsets(request)))
         }
         WireCall::FetchOffsets(request) => {
-            (group(&request.group_id, "group_id")?, ShardCall::FetchOffsets { request, until })
+            about_offsets((group(&request.group_id, "group_id")?, ShardCall::FetchOffsets { request, until }))
         }
         WireCall::DescribeGroup(request) => (single(&request.group_ids)?, ShardCall::DescribeGroup(request)),
         WireCall::DeleteGroup(request) => (single(&request.group_ids)?, ShardCall::DeleteGroup(request)),
         WireCall::DeleteOffsets(request) => {
-            (group(&request.group_id, "group_id")?, ShardCall::DeleteOffsets(request))
+            about_offsets((group(&request.group_id, "group_id")?, ShardCall::DeleteOffsets(request)))
         }
         WireCall::ListGroups(request) => {
             let shards = request.shards.into_iter().map(PartitionId).collect();
@@ -206,7 +208,13 @@ fn parse_call(
             let commit =
                 request.commit.as_ref().ok_or_else(|| ApiError::invalid("commit", "it is missing"))?;
             let group = group(&commit.group_id, "commit.group_id")?;
-            for_member(group, commit.member_id.clone(), reader, ShardCall::CommitTransactionOffsets(request))
+            let member = commit.member_id.clone();
+            about_offsets(for_member(
+                group,
+                member,
+                client.reader,
+                ShardCall::CommitTransactionOffsets(request),
+            ))
         }
         WireCall::EndOffsetTransactions(request) => {
             let what = ShardCall::EndOffsetTransactions(request.markers);
@@ -228,7 +236,7 @@ fn parse_call(
         | WireCall::EndTransaction(_)
         | WireCall::DescribeTransaction(_)
         | WireCall::AbortTransaction(_)) => {
-            let (id, call) = crate::transactions::parse(call, config)?;
+            let (id, call) = crate::transactions::parse(call, rules, config)?;
             return Ok(ParsedCall::OfTransaction(id, call));
         }
         // Cancellations are handled by the caller.

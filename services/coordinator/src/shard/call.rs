@@ -39,6 +39,16 @@ pub enum ShardId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WriteId(pub u64);
 
+/// Whose rules apply to a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// Those of Thalweg's own API.
+    Own,
+    /// Kafka's. They allow more commits, and show the offsets of topics that the metadata lacks. The broker knows
+    /// whether such a topic is set aside.
+    Kafka,
+}
+
 /// The client that makes a call.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientOfCall {
@@ -46,12 +56,14 @@ pub struct ClientOfCall {
     pub host: Arc<str>,
     /// Whose access rules limit the topics that it reads. `None`: it may read all topics.
     pub reader: Option<Reader>,
+    /// The rules of its protocol.
+    pub rules: Rules,
 }
 
 impl From<&str> for ClientOfCall {
     /// A client without limits.
     fn from(host: &str) -> ClientOfCall {
-        ClientOfCall { host: host.into(), reader: None }
+        ClientOfCall { host: host.into(), reader: None, rules: Rules::Own }
     }
 }
 
@@ -69,9 +81,11 @@ pub enum ShardCall {
     Classic {
         /// The step.
         request: internal::ClassicCall,
-        /// The client's host, for descriptions.
-        host: Arc<str>,
+        /// The client.
+        client: ClientOfCall,
     },
+    /// A call about offsets to which [`Rules::Kafka`] apply.
+    OfKafka(Box<ShardCall>),
     /// `GroupService.CommitOffsets`. Its cursor is ignored.
     CommitOffsets(v1::CommitOffsetsRequest),
     /// Commits offsets of a group as a part of a transaction.
@@ -123,7 +137,8 @@ impl ShardCall {
         let own = std::mem::size_of::<ShardCall>();
         own + match self {
             ShardCall::Heartbeat { request, client } => request.encoded_len() + client.host.len(),
-            ShardCall::Classic { request, host } => request.encoded_len() + host.len(),
+            ShardCall::Classic { request, client } => request.encoded_len() + client.host.len(),
+            ShardCall::OfKafka(call) => call.bytes(),
             ShardCall::CommitOffsets(request) => request.encoded_len(),
             ShardCall::CommitTransactionOffsets(request) => request.encoded_len(),
             ShardCall::ForMember { commit, .. } => commit.bytes(),
@@ -149,6 +164,7 @@ impl ShardCall {
                 !matches!(request.step, Some(internal::classic_call::Step::Heartbeat(_)))
             }
             ShardCall::CommitOffsets(_)
+            | ShardCall::OfKafka(_)
             | ShardCall::CommitTransactionOffsets(_)
             | ShardCall::ForMember { .. }
             | ShardCall::EndOffsetTransactions(_)
@@ -164,6 +180,7 @@ impl ShardCall {
 
 /// A record of the shard's log.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all records are changes of groups")]
 pub enum ShardRecord {
     /// A change of a group.
     Group(GroupRecord),

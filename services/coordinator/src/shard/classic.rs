@@ -1,15 +1,14 @@
-//! Serves groups with Kafka's classic protocol. They have the same offsets as other groups, and a group has
-//! members of one kind at a time.
+//! Serves groups with Kafka's classic protocol. They have the same offsets as other groups.
 
 use super::timers::Timer;
-use super::{CallId, ImageTopics, Now, Output, Shard, wire};
+use super::{CallId, ClientOfCall, ImageTopics, Now, Output, Shard, has_kafka_values, wire};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::access::Reader;
 use thalweg_core::group::classic::{
-    Answer, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicRefusal, Effects, Join, Limits,
-    Sender, assigned_partitions,
+    Answer, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicRefusal, ConsumerAssignment, Effects,
+    Join, Limits, Sender,
 };
 use thalweg_core::group::{Committer, GroupId, InstanceId, MemberId};
 use thalweg_core::metadata::command::Refusal;
@@ -27,17 +26,17 @@ const MAX_SHARD_BYTES: usize = 64 << 20;
 const MAX_NAME_BYTES: usize = 249;
 
 impl Shard {
-    /// Handles a step of a member at `host`.
+    /// Handles a step of a member.
     pub(super) fn classic(
         &mut self,
         call: CallId,
         request: internal::ClassicCall,
-        host: Arc<str>,
+        client: ClientOfCall,
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
     ) {
-        if let Err(refusal) = self.classic_step(call, request, host, topics, now, out) {
+        if let Err(refusal) = self.classic_step(call, request, client, topics, now, out) {
             out.replies.push((call, Err(refusal)));
         }
     }
@@ -46,7 +45,7 @@ impl Shard {
         &mut self,
         call: CallId,
         request: internal::ClassicCall,
-        host: Arc<str>,
+        client: ClientOfCall,
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
@@ -57,17 +56,35 @@ impl Shard {
             instance: instance.as_ref(),
             generation: request.generation,
         };
-        let refusal = match request.step.ok_or_else(|| wire::invalid("step", "it is missing"))? {
-            Step::Join(join) => match self.refuse_join(&id, &join) {
+        let step = request.step.ok_or_else(|| wire::invalid("step", "it is missing"))?;
+        let is_own = |caller| self.check_owner(&id, caller, sender.member, sender.instance).is_ok();
+        let is_mixed = !self.group(&id).members.is_empty();
+        let refusal = match step {
+            // A client that has no member id cannot recover from an unknown one.
+            Step::Join(_) if sender.member.is_empty() && !client.reader.as_ref().is_none_or(is_own) => {
+                Refused::FencedInstance
+            }
+            _ if !client.reader.as_ref().is_none_or(is_own) => Refused::UnknownMember,
+            Step::Join(join) => match self.refuse_join(&id, &join, topics) {
                 Some(refusal) => refusal,
                 None => {
-                    let join = parse_join(join, &request.member_id, instance.clone(), host)?;
+                    let join = parse_join(join, &request.member_id, instance.clone(), client)?;
+                    if is_mixed {
+                        let joined = self.join_mixed(&id, join, topics, now, out);
+                        self.answer_classic(&id, call, joined, out);
+                        return Ok(());
+                    }
                     self.with_classic(&id, topics, now, out, |group, limits, effects| {
                         group.join(call.0, join, limits, now.mono, effects)
                     });
                     return Ok(());
                 }
             },
+            step if is_mixed => {
+                let outcome = self.step_in_mixed(&id, sender, step, topics, now, out);
+                self.answer_classic(&id, call, outcome, out);
+                return Ok(());
+            }
             Step::Sync(sync) => {
                 let assignments = sync.assignments.into_iter().map(|one| (one.name, one.data)).collect();
                 self.with_classic(&id, topics, now, out, |group, limits, effects| {
@@ -104,12 +121,52 @@ impl Shard {
         Ok(())
     }
 
+    fn answer_classic(
+        &mut self,
+        id: &GroupId,
+        call: CallId,
+        outcome: Result<ClassicReply, ClassicRefusal>,
+        out: &mut Output,
+    ) {
+        let reply =
+            outcome.unwrap_or_else(|why| ClassicReply { refusal: refused(why).into(), ..Default::default() });
+        self.answer(id, call, Ok(Reply::Classic(reply)), out);
+    }
+
+    /// Checks that no member with this id or instance id belongs to another principal than the caller.
+    ///
+    /// Errors: `UNKNOWN_MEMBER`.
+    pub(super) fn check_owner(
+        &self,
+        id: &GroupId,
+        caller: &Reader,
+        member: &str,
+        instance: Option<&InstanceId>,
+    ) -> Result<(), Refusal> {
+        if self.classic_members(id).is_some_and(|classic| !classic.may_act_as(caller, member, instance)) {
+            return Err(Refusal::field(
+                ErrorCode::UnknownMember,
+                "member_id",
+                "the member belongs to another principal",
+            ));
+        }
+        let group = self.group(id);
+        let by_instance = instance.and_then(|instance| group.instances.get(instance)).map(MemberId::as_str);
+        by_instance.into_iter().chain([member]).try_for_each(|member| group.check_owner(member, caller))
+    }
+
     /// Why the shard refuses a join before the group sees it.
-    fn refuse_join(&self, id: &GroupId, join: &internal::ClassicJoin) -> Option<Refused> {
+    fn refuse_join(
+        &self,
+        id: &GroupId,
+        join: &internal::ClassicJoin,
+        topics: &dyn ImageTopics,
+    ) -> Option<Refused> {
+        let may_mix = self.group(id).members.is_empty() || has_kafka_values(topics);
         let mut names = join.protocols.iter().map(|protocol| &protocol.name).chain([&join.protocol_type]);
         if !self.config.session_timeouts.contains(&Duration::from_millis(join.session_timeout_ms.into())) {
             Some(Refused::InvalidSessionTimeout)
-        } else if !self.group(id).members.is_empty() || names.any(|name| name.len() > MAX_NAME_BYTES) {
+        } else if !may_mix || names.any(|name| name.len() > MAX_NAME_BYTES) {
             Some(Refused::InconsistentProtocol)
         } else {
             self.room_for_group(id).err().map(|_| Refused::GroupFull)
@@ -193,21 +250,30 @@ impl Shard {
         self.classic_members(id).map_or(Ok(()), |_| Err(Refusal::new(ErrorCode::GroupNotEmpty, message)))
     }
 
-    /// Checks a commit to a group with classic members. The coordinator does not know which partitions such a
-    /// member has, so its offsets are then stored like those of a caller outside of an empty group.
+    /// Checks a commit if its group or its member has the classic protocol, and returns whether it has. Such a
+    /// member may commit for every partition.
     ///
     /// Errors: `GROUP_NOT_EMPTY`, `UNKNOWN_MEMBER`, `FENCED_INSTANCE`. With the field `generation`:
     /// `FENCED_MEMBER_EPOCH` for another generation, and `STALE_MEMBER_EPOCH` while assignments are awaited.
-    pub(super) fn classic_committer(&self, id: &GroupId, by: Committer) -> Result<Committer, Refusal> {
-        let (Some(classic), Committer::Member(member, generation, instance)) =
-            (self.classic_members(id), &by)
+    pub(super) fn check_classic_committer(
+        &mut self,
+        id: &GroupId,
+        by: &Committer,
+        now: Now,
+    ) -> Result<bool, Refusal> {
+        let (Some(entry), Committer::Member(member, generation, instance)) = (self.groups.get_mut(id), by)
         else {
-            return self.check_not_classic(id).map(|()| by);
+            return self.check_not_classic(id).map(|()| false);
         };
         let sender =
             Sender { member: member.as_str(), instance: instance.as_ref(), generation: generation.0 };
-        let (code, field, message) = match classic.check_commit(sender) {
-            Ok(()) => return Ok(Committer::Outside),
+        let checked = match entry.group.members.get(member) {
+            _ if entry.classic.member_count() > 0 => entry.classic.check_commit(sender, now.mono),
+            Some(member) if member.is_classic() => self.hear_from_mixed(id, sender, now).map(drop),
+            _ => return Ok(false),
+        };
+        let (code, field, message) = match checked {
+            Ok(()) => return Ok(true),
             Err(ClassicRefusal::IllegalGeneration) => {
                 (ErrorCode::FencedMemberEpoch, "generation", "the member has missed a rebalance")
             }
@@ -227,7 +293,7 @@ fn parse_join(
     join: internal::ClassicJoin,
     member_id: &str,
     instance: Option<InstanceId>,
-    host: Arc<str>,
+    client: ClientOfCall,
 ) -> Result<Join, Refusal> {
     if join.client_id.len() > MAX_NAME_BYTES {
         return Err(wire::invalid("client_id", format!("it has at most {MAX_NAME_BYTES} bytes")));
@@ -247,7 +313,8 @@ fn parse_join(
         member: ClassicMember {
             instance,
             client_id: join.client_id.into(),
-            host,
+            host: client.host,
+            reader: client.reader,
             session_timeout_ms,
             rebalance_timeout_ms,
             ..Default::default()
@@ -299,7 +366,8 @@ pub(super) fn describe(classic: &ClassicGroup, topics: &dyn ImageTopics, group: 
     let mut partitions = BTreeMap::from_iter(partitions.map(|one| ((one.topic.clone(), one.partition), one)));
     let are_consumers = &*generation.protocol_type == CONSUMER_PROTOCOL_TYPE;
     for (id, member) in generation.members {
-        let named = if are_consumers { assigned_partitions(&member.assignment) } else { Vec::new() };
+        let named = ConsumerAssignment::decode(&member.assignment).filter(|_| are_consumers);
+        let named = named.unwrap_or_default().partitions;
         let existing = named.into_iter().filter_map(|(topic, mut partitions)| {
             let (topic_id, count) = topics.topic(&TopicName::new(topic).ok()?)?;
             partitions.retain(|partition| (0..count).contains(partition));

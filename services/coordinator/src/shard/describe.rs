@@ -1,7 +1,7 @@
 //! Lists, describes and deletes groups.
 
 use super::call::{CallId, Now, Output};
-use super::offsets::is_current;
+use super::offsets::is_position;
 use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ impl Shard {
                     partitions: group
                         .offsets
                         .iter()
-                        .filter(|((name, _), offset)| is_current(name, offset, topics))
+                        .filter(|((name, _), offset)| is_position(name, offset, topics))
                         .map(|((name, partition), offset)| v1::GroupPartition {
                             topic: name.to_string(),
                             partition: partition.get(),
@@ -189,6 +189,7 @@ fn describe_member(
         subscription: Some(subscription),
         assigned: wire::by_topic(current.owned.keys().chain(current.revoking.keys()), topics),
         target: wire::by_topic(target.iter().flat_map(|target| target.iter()), topics),
+        classic_metadata: if member.is_classic() { member.classic_metadata() } else { Default::default() },
         ..Default::default()
     }
 }
@@ -197,7 +198,7 @@ fn describe_member(
 fn partitions(group: &Group, topics: &dyn ImageTopics) -> Vec<v1::GroupPartition> {
     let mut found: BTreeMap<(String, PartitionId), v1::GroupPartition> = BTreeMap::new();
     for ((name, partition), offset) in
-        group.offsets.iter().filter(|((name, _), offset)| is_current(name, offset, topics))
+        group.offsets.iter().filter(|((name, _), offset)| is_position(name, offset, topics))
     {
         let told = v1::GroupPartition {
             topic: name.to_string(),

@@ -1,15 +1,16 @@
 //! Handles heartbeats: members join, stay, confirm their assignment and leave. Decides whether the answer is
 //! held.
 
-use super::call::{CallId, ClientOfCall, Now, Output};
+use super::call::{CallId, ClientOfCall, Now, Output, Rules};
 use super::group_entry::HeldHeartbeat;
 use super::pending_replies::PendingReply;
 use super::topics::ImageTopics;
-use super::{Shard, wire};
+use super::{Shard, has_kafka_values, wire};
 use std::time::Duration;
 use thalweg_core::ErrorCode;
+use thalweg_core::group::ids::MAX_ID_LEN;
 use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{Current, GroupId, Heartbeat, HeartbeatAnswer, MemberEpoch, MemberId};
+use thalweg_core::group::{Current, GroupId, Heartbeat, HeartbeatAnswer, InstanceId, MemberEpoch, MemberId};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
@@ -20,6 +21,8 @@ const FIRST_ASSIGNMENT: Duration = Duration::from_secs(5);
 /// Maximum number of answers to one member that wait for a write. A member gives up on a call and sends
 /// another one, so they would add up.
 const MAX_PENDING_REPLIES: u32 = 16;
+/// The most bytes of the ids above [`MAX_ID_LEN`] in a group or in a shard, so that their lists fit into an answer.
+const MAX_LONG_ID_BYTES: usize = 1 << 20;
 
 impl Shard {
     pub(super) fn heartbeat(
@@ -31,39 +34,88 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
+        let rules = client.rules;
         let (group, beat, wait) = match wire::heartbeat(request, client, &self.config) {
             Ok(parsed) => parsed,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
-        let session = self.groups.get(&group).and_then(|entry| entry.sessions.get(&beat.member));
+        if rules == Rules::Kafka
+            && let Err(refusal) = self.prepare_for_kafka(&group, &beat, topics, now, out)
+        {
+            return self.answer(&group, call, Err(refusal), out);
+        }
+        self.apply_heartbeat(call, (&group, &beat, wait), topics, now, out);
+        self.return_to_classic(&group, topics, now, out);
+    }
+
+    /// Lets a member with `group.protocol=consumer` join a group of classic consumers.
+    ///
+    /// Errors: `UNKNOWN_GROUP` if the member is not joining and its group does not have this protocol.
+    fn prepare_for_kafka(
+        &mut self,
+        group: &GroupId,
+        beat: &Heartbeat,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) -> Result<(), Refusal> {
+        if beat.epoch != MemberEpoch::JOIN {
+            return self.known_group(group).map(drop);
+        }
+        if let Some(classic) = self.classic_members(group).filter(|_| has_kafka_values(topics)) {
+            // A join that fails must not disturb the group.
+            self.check_pattern(group, beat, topics)?;
+            if let Some(caller) = &beat.reader {
+                self.check_owner(group, caller, beat.member.as_str(), beat.instance.as_ref())?;
+            }
+            if let Some(changes) = classic.move_into(self.group(group), topics) {
+                self.check_size(group, &changes, topics)?;
+                self.apply(group, changes, topics, now, out);
+                self.with_classic(group, topics, now, out, |classic, _, effects| {
+                    classic.clear(now.mono, effects)
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_heartbeat(
+        &mut self,
+        call: CallId,
+        (group, beat, wait): (&GroupId, &Heartbeat, Duration),
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
+        let session = self.groups.get(group).and_then(|entry| entry.sessions.get(&beat.member));
         if session.is_some_and(|session| session.pending_replies >= MAX_PENDING_REPLIES) {
             let message = "what changed in the group before cannot be written at the moment; retry";
             return out.replies.push((call, Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))));
         }
-        let released = self.room_for(&group, &beat).and_then(|()| self.may_take_over(&group, &beat));
+        let released = self.room_for(group, beat).and_then(|()| self.may_take_over(group, beat));
         let done = released.and_then(|replaces| match replaces {
-            true => self.group(&group).replace(&beat),
-            false => self.group(&group).heartbeat(&beat, now.wall),
+            true => self.group(group).replace(beat),
+            false => self.group(group).heartbeat(beat, now.wall),
         });
         let outcome = done.and_then(|done| {
             // Check the pattern only for accepted members, because compiling it is expensive.
-            self.check_pattern(&group, &beat, topics)?;
-            self.check_size(&group, &done.0, topics)?;
+            self.check_pattern(group, beat, topics)?;
+            self.check_size(group, &done.0, topics)?;
             Ok(done)
         });
         let (changes, answer) = match outcome {
             Ok(outcome) => outcome,
-            Err(refusal) => return self.answer(&group, call, Err(refusal), out),
+            Err(refusal) => return self.answer(group, call, Err(refusal), out),
         };
-        let before = self.owned(&group, &beat.member);
+        let before = self.owned(group, &beat.member);
         // The member has sent a new heartbeat, so answer the held one without news.
-        self.answer_held(&group, &beat.member, false, topics, now, out);
-        self.apply(&group, changes, topics, now, out);
+        self.answer_held(group, &beat.member, false, topics, now, out);
+        self.apply(group, changes, topics, now, out);
         match beat.epoch {
             MemberEpoch::LEAVE | MemberEpoch::LEAVE_FOR_NOW => {
-                self.left(&group, &beat, call, &answer, now, out)
+                self.left(group, beat, call, &answer, now, out)
             }
-            _ => self.stays(&group, &beat, call, wait, &before, topics, now, out),
+            _ => self.stays(group, beat, call, wait, &before, topics, now, out),
         }
     }
 
@@ -76,7 +128,9 @@ impl Shard {
         if session.is_some_and(|session| session.held.is_some()) {
             return Ok(false);
         }
-        if session.is_some_and(|session| session.is_disconnected) {
+        // A classic static member does not say when it stops.
+        let is_classic = self.group(group).members.get(rival).is_some_and(|member| member.is_classic());
+        if is_classic || session.is_some_and(|session| session.is_disconnected) {
             return Ok(true);
         }
         let message =
@@ -101,7 +155,7 @@ impl Shard {
     }
 
     /// Checks that the group and the shard have room for a new member.
-    fn room_for(&self, id: &GroupId, beat: &Heartbeat) -> Result<(), Refusal> {
+    pub(super) fn room_for(&self, id: &GroupId, beat: &Heartbeat) -> Result<(), Refusal> {
         if beat.epoch == MemberEpoch::JOIN {
             self.check_not_classic(id)?;
         }
@@ -114,6 +168,12 @@ impl Shard {
         if group.members.len() >= self.config.max_group_size {
             return full(format!("the group has {} members, the most it can have", group.members.len()));
         }
+        let ids =
+            group.members.keys().map(MemberId::as_str).chain(group.instances.keys().map(InstanceId::as_str));
+        room_for_long_id(
+            beat.member.as_str().len().max(beat.instance.as_ref().map_or(0, |id| id.as_str().len())),
+            ids,
+        )?;
         if self.members >= self.config.max_members {
             return full(format!("the shard {} has {} members, the most it can have", self.at, self.members));
         }
@@ -122,8 +182,11 @@ impl Shard {
 
     /// Checks that the shard has room for a new group.
     pub(super) fn room_for_group(&self, id: &GroupId) -> Result<(), Refusal> {
-        if self.groups.contains_key(id) || self.groups.len() < self.config.max_groups {
+        if self.groups.contains_key(id) {
             return Ok(());
+        }
+        if self.groups.len() < self.config.max_groups {
+            return room_for_long_id(id.as_str().len(), self.groups.keys().map(GroupId::as_str));
         }
         let message = format!("the shard {} has {} groups, the most it can have", self.at, self.groups.len());
         Err(Refusal::new(ErrorCode::Throttled, message))
@@ -243,4 +306,17 @@ impl Shard {
             }
         });
     }
+}
+
+/// Checks that another id of `len` bytes fits into a list with the `others`.
+fn room_for_long_id<'a>(len: usize, others: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
+    if len <= MAX_ID_LEN
+        || others.map(str::len).filter(|len| *len > MAX_ID_LEN).sum::<usize>() < MAX_LONG_ID_BYTES
+    {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        ErrorCode::Throttled,
+        format!("there are too many ids with more than {MAX_ID_LEN} bytes"),
+    ))
 }

@@ -1,7 +1,7 @@
 //! Reads of offsets that wait until a transaction has ended.
 
 use super::Shard;
-use super::call::{CallId, Now, Output};
+use super::call::{CallId, Now, Output, Rules};
 use super::timers::Timer;
 use super::topics::ImageTopics;
 use std::collections::{BTreeMap, HashMap};
@@ -20,6 +20,8 @@ const MAX_HELD_BYTES: usize = 1 << 20;
 pub(super) struct HeldRead {
     /// The request.
     pub(super) request: v1::FetchOffsetsRequest,
+    /// The rules of its caller.
+    pub(super) rules: Rules,
     /// When to refuse the read.
     pub(super) until: Duration,
     /// The partition whose offset is not decided. There may be others.
@@ -99,8 +101,8 @@ impl Shard {
         let decided = self.reads.of_group(group).filter(|(_, read)| !pending.is_open(&read.waits_for));
         let decided: Vec<CallId> = decided.map(|(call, _)| call).collect();
         for call in decided {
-            if let Some(HeldRead { request, until, .. }) = self.take_read(call) {
-                self.fetch_offsets(call, request, Some(until), topics, now, out);
+            if let Some(HeldRead { request, rules, until, .. }) = self.take_read(call) {
+                self.fetch_offsets(call, (request, rules), Some(until), topics, now, out);
             }
         }
     }

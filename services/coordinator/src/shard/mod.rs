@@ -28,6 +28,7 @@ mod describe;
 mod group_entry;
 mod heartbeat;
 mod held_reads;
+mod mixed;
 mod offsets;
 mod pending_replies;
 mod size;
@@ -39,7 +40,7 @@ mod topics;
 mod transactions;
 mod wire;
 
-pub use call::{CallId, ClientOfCall, Counts, Now, Output, ShardCall, ShardId, ShardRecord, WriteId};
+pub use call::{CallId, ClientOfCall, Counts, Now, Output, Rules, ShardCall, ShardId, ShardRecord, WriteId};
 pub use config::GroupConfig;
 pub use size::record_bytes;
 pub use topics::{ClusterTopics, ImageTopics, Patterns};
@@ -55,6 +56,7 @@ use thalweg_core::group::records::RecordError;
 use thalweg_core::group::{Group, GroupId, GroupRecord, MemberId, TRANSACTION_END, decode_transaction_end};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::command::Refusal;
+use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use timers::Timers;
 use transactions::Transactions;
@@ -167,16 +169,31 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
+        self.handle_by(Rules::Own, id, call, topics, now, out);
+    }
+
+    fn handle_by(
+        &mut self,
+        rules: Rules,
+        id: CallId,
+        call: ShardCall,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
         match call {
+            ShardCall::OfKafka(call) => self.handle_by(Rules::Kafka, id, *call, topics, now, out),
             ShardCall::Heartbeat { request, client } => self.heartbeat(id, request, client, topics, now, out),
-            ShardCall::Classic { request, host } => self.classic(id, request, host, topics, now, out),
-            ShardCall::CommitOffsets(request) => self.commit_offsets(id, request, None, topics, now, out),
+            ShardCall::Classic { request, client } => self.classic(id, request, client, topics, now, out),
+            ShardCall::CommitOffsets(request) => {
+                self.commit_offsets(id, request, (rules, None), topics, now, out)
+            }
             ShardCall::CommitTransactionOffsets(request) => {
-                self.commit_transaction_offsets(id, request, topics, now, out)
+                self.commit_transaction_offsets(id, request, rules, topics, now, out)
             }
             ShardCall::ForMember { group, member, caller, commit } => {
-                match self.group(&group).check_owner(&member, &caller) {
-                    Ok(()) => self.handle(id, *commit, topics, now, out),
+                match self.check_owner(&group, &caller, &member, None) {
+                    Ok(()) => self.handle_by(rules, id, *commit, topics, now, out),
                     Err(refusal) => self.answer(&group, id, Err(refusal), out),
                 }
             }
@@ -184,14 +201,14 @@ impl Shard {
                 self.end_offset_transactions(id, &markers, topics, now, out)
             }
             ShardCall::FetchOffsets { request, until } => {
-                self.fetch_offsets(id, request, until, topics, now, out)
+                self.fetch_offsets(id, (request, rules), until, topics, now, out)
             }
             ShardCall::ListOffsetTransactions => self.list_offset_transactions(id, out),
             ShardCall::ListGroups(request) => self.list_groups(id, &request, topics, out),
             ShardCall::DescribeGroup(request) => self.describe_group(id, &request, topics, out),
             ShardCall::DescribeOffsets(group) => self.describe_offsets(id, &group, topics, out),
             ShardCall::DeleteGroup(request) => self.delete_group(id, &request, topics, now, out),
-            ShardCall::DeleteOffsets(request) => self.delete_offsets(id, &request, topics, now, out),
+            ShardCall::DeleteOffsets(request) => self.delete_offsets(id, &request, rules, topics, now, out),
             ShardCall::Cancel => {
                 self.cancel(id, now);
                 self.take_read(id);
@@ -254,4 +271,9 @@ impl Shard {
         static NOTHING: std::sync::LazyLock<Group> = std::sync::LazyLock::new(Group::default);
         self.groups.get(id).map_or(&NOTHING, |entry| &entry.group)
     }
+}
+
+/// Whether every coordinator of the cluster understands the records that only Kafka's clients cause.
+fn has_kafka_values(topics: &dyn ImageTopics) -> bool {
+    topics.image().feature_level() >= KAFKA_VALUES_LEVEL
 }

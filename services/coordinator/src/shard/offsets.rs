@@ -1,15 +1,18 @@
 //! Commits, reads and deletes offsets.
 
-use super::call::{CallId, Now, Output};
+use super::call::{CallId, Now, Output, Rules};
 use super::held_reads::HeldRead;
 use super::topics::ImageTopics;
 use super::transactions::Transaction;
-use super::{Shard, wire};
+use super::{Shard, has_kafka_values, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_core::group::assignor::TopicIdPartition;
+use thalweg_core::group::classic::ClassicGroup;
 use thalweg_core::group::offsets::unstable;
-use thalweg_core::group::{Attempt, Change, CommittedOffset, Committer, Group, GroupId, PendingOffset};
+use thalweg_core::group::{
+    Attempt, Change, CommittedOffset, Committer, Group, GroupId, MemberEpoch, PendingOffset,
+};
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -19,6 +22,11 @@ use thalweg_proto::v1;
 /// deleted topic are kept: they show that the group has read it.
 pub(super) fn is_current(name: &TopicName, offset: &CommittedOffset, topics: &dyn ImageTopics) -> bool {
     topics.topic(name).is_some_and(|(id, _)| offset.is_of(id))
+}
+
+/// Whether the offset is current, and names a place in its partition. Kafka's clients can commit negative ones.
+pub(super) fn is_position(name: &TopicName, offset: &CommittedOffset, topics: &dyn ImageTopics) -> bool {
+    offset.offset >= Offset::ZERO && is_current(name, offset, topics)
 }
 
 /// Why offsets are not returned.
@@ -40,7 +48,7 @@ impl Shard {
         &mut self,
         call: CallId,
         request: v1::CommitOffsetsRequest,
-        transaction: Option<Transaction>,
+        (rules, transaction): (Rules, Option<Transaction>),
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
@@ -62,9 +70,7 @@ impl Shard {
         let needs_no_member = transaction.is_some_and(|transaction| transaction.last_marker.is_some());
         let allowed = allowed.and_then(|()| match by {
             Committer::Outside if needs_no_member => Ok(by),
-            by => self
-                .classic_committer(&group, by)
-                .and_then(|by| self.group(&group).check_committer(&by).map(|()| by)),
+            by => self.check_committer(&group, by, rules, now),
         });
         let allowed = allowed.and_then(|by| self.room_for_group(&group).map(|()| by));
         let by = match allowed {
@@ -78,7 +84,7 @@ impl Shard {
         let mut new = BTreeSet::new();
         for offset in request.offsets {
             let (topic, partition) = (offset.topic.clone(), offset.partition);
-            let outcome = self.commit_one(&group, &by, offset, transaction, &mut new, topics, now);
+            let outcome = self.commit_one(&group, &by, offset, (rules, transaction), &mut new, topics, now);
             let outcome = outcome.map(|(at, change)| {
                 if self.is_latest(&group, &by, at, attempt) {
                     changes.push(change);
@@ -94,6 +100,32 @@ impl Shard {
             Some(_) => Reply::CommitTransactionOffsets(answer),
         };
         self.answer(&group, call, Ok(reply), out);
+    }
+
+    /// Checks whether the caller may commit at all. Returns [`Committer::Outside`] if it may for every partition.
+    fn check_committer(
+        &mut self,
+        id: &GroupId,
+        by: Committer,
+        rules: Rules,
+        now: Now,
+    ) -> Result<Committer, Refusal> {
+        if self.check_classic_committer(id, &by, now)? {
+            return Ok(Committer::Outside);
+        }
+        let group = self.group(id);
+        if rules == Rules::Kafka && by != Committer::Outside {
+            self.known_group(id)?;
+        }
+        group.check_committer(&by)?;
+        let is_current =
+            |member, epoch| group.members.get(member).is_some_and(|one| one.current.epoch == epoch);
+        match &by {
+            Committer::Member(member, epoch, _) if rules == Rules::Kafka && is_current(member, *epoch) => {
+                Ok(Committer::Outside)
+            }
+            _ => Ok(by),
+        }
     }
 
     /// Whether this is the consumer's latest commit for the partition. A later commit may have arrived first
@@ -141,7 +173,7 @@ impl Shard {
         id: &GroupId,
         by: &Committer,
         wanted: v1::OffsetToCommit,
-        transaction: Option<Transaction>,
+        (rules, transaction): (Rules, Option<Transaction>),
         new: &mut BTreeSet<(TopicName, PartitionId)>,
         topics: &dyn ImageTopics,
         now: Now,
@@ -151,7 +183,9 @@ impl Shard {
             TopicName::new(&wanted.topic).map_err(|error| wire::invalid("topic", error.to_string()))?;
         let asked = wire::topic_id(&wanted.topic_id, "topic_id")?;
         let found = topics.topic(&name).filter(|(id, _)| asked.is_none_or(|asked| asked == *id));
-        let Some((topic, count)) = found else {
+        // The broker names the id of a topic that is set aside, and has checked the partition.
+        let set_aside = asked.filter(|_| rules == Rules::Kafka && topics.topic(&name).is_none());
+        let Some((topic, count)) = found.or(set_aside.map(|id| (id, i32::MAX))) else {
             let message = format!("there is no topic {name} of that id; it may have been deleted");
             return Err(Refusal::field(ErrorCode::UnknownTopic, "topic", message));
         };
@@ -164,6 +198,9 @@ impl Shard {
             let message =
                 format!("an offset's metadata has at most {} bytes", self.config.max_offset_metadata);
             return Err(wire::invalid("metadata", message));
+        }
+        if wanted.offset < 0 && !(rules == Rules::Kafka && has_kafka_values(topics)) {
+            return Err(wire::invalid("offset", "an offset is 0 or more"));
         }
         let offset = CommittedOffset {
             offset: Offset(wanted.offset),
@@ -200,7 +237,7 @@ impl Shard {
     pub(super) fn fetch_offsets(
         &mut self,
         call: CallId,
-        request: v1::FetchOffsetsRequest,
+        (request, rules): (v1::FetchOffsetsRequest, Rules),
         until: Option<Duration>,
         topics: &dyn ImageTopics,
         now: Now,
@@ -210,12 +247,12 @@ impl Shard {
             Ok(group) => group,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
-        let reply = match self.find_offsets(&group, &request, topics) {
+        let reply = match self.find_offsets(&group, &request, rules, topics) {
             Ok(offsets) => Ok(Reply::FetchOffsets(v1::FetchOffsetsResponse { offsets })),
             Err(Unreadable::Refused(refusal)) => Err(refusal),
             Err(Unreadable::Undecided(waits_for)) => {
                 let until = until.unwrap_or_else(|| now.mono.saturating_add(self.config.max_hold));
-                return self.hold_read(group, call, HeldRead { request, until, waits_for }, now, out);
+                return self.hold_read(group, call, HeldRead { request, rules, until, waits_for }, now, out);
             }
         };
         self.answer(&group, call, reply, out);
@@ -225,18 +262,23 @@ impl Shard {
         &self,
         id: &GroupId,
         request: &v1::FetchOffsetsRequest,
+        rules: Rules,
         topics: &dyn ImageTopics,
     ) -> Result<Vec<v1::CommittedOffset>, Unreadable> {
         let group = self.group(id);
         // Some of Kafka's clients name a classic member. Kafka does not check that.
-        let member = if self.classic_members(id).is_some() { "" } else { &request.member_id };
+        let is_unchecked = rules == Rules::Kafka && group.epoch == MemberEpoch::JOIN;
+        let member = if is_unchecked || self.classic_members(id).is_some() { "" } else { &request.member_id };
         let caller = wire::committer(member, request.member_epoch, "")?;
         group.check_reader(&caller)?;
         wire::check_named(&request.topics, "topics", self.config.max_named)?;
         let mut found: BTreeMap<&(TopicName, PartitionId), &CommittedOffset> = BTreeMap::new();
         let must_be_stable = request.require_stable.unwrap_or(!request.member_id.is_empty());
+        let is_shown = |name: &TopicName, offset: &CommittedOffset| {
+            is_current(name, offset, topics) || (rules == Rules::Kafka && topics.topic(name).is_none())
+        };
         let undecided = |(at, pending): &(&(TopicName, PartitionId), &PendingOffset)| {
-            must_be_stable && !pending.is_superseded && is_current(&at.0, &pending.offset, topics)
+            must_be_stable && !pending.is_superseded && is_shown(&at.0, &pending.offset)
         };
         let mut waits_for = None;
         if request.topics.is_empty() {
@@ -267,7 +309,7 @@ impl Shard {
                 |offset: &CommittedOffset| offset.topic.is_some_and(|id| unknown_ids.contains(&id.0[..]));
             found.extend(group.offsets.iter().filter(|(_, offset)| is_named(offset)));
         }
-        if let Committer::Member(member, ..) = &caller
+        if let (Committer::Member(member, ..), Rules::Own) = (&caller, rules)
             && let Some(member) = group.members.get(member)
             && found.iter().any(|((name, partition), offset)| {
                 let at = offset.topic.map(|topic| TopicIdPartition { topic, partition: *partition });
@@ -279,10 +321,10 @@ impl Shard {
             let message = "a topic of the member does not exist at the moment; send a heartbeat, and retry";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
         }
-        // Ignore offsets of deleted topics.
-        found.retain(|(name, _), _| topics.topic(name).is_some());
-        let former = found.iter().find(|((name, _), offset)| !is_current(name, offset, topics));
-        if former.is_some() {
+        if rules == Rules::Own {
+            found.retain(|(name, _), offset| topics.topic(name).is_some() && offset.offset >= Offset::ZERO);
+        }
+        if found.iter().any(|((name, _), offset)| !is_shown(name, offset)) {
             // The topic was created again, and the group will start from its beginning. Or this coordinator's
             // image is older than the one with which the offset was committed. Neither answer would be safe
             // until that is clear. The caller may have no right to see the topic's name.
@@ -299,6 +341,7 @@ impl Shard {
         &mut self,
         call: CallId,
         request: &v1::DeleteOffsetsRequest,
+        rules: Rules,
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
@@ -308,8 +351,7 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let named = self.known_group(&group).and_then(|found| {
-            self.check_not_classic(&group)?;
-            found.check_committer(&Committer::Outside)?;
+            let subscribed = self.subscribed_for_deletion(&group, rules, topics)?;
             if request.topics.is_empty() {
                 return Err(wire::invalid("topics", "name at least one topic"));
             }
@@ -323,12 +365,14 @@ impl Shard {
                 named
                     .extend(topic.partitions.iter().map(|partition| (name.clone(), PartitionId(*partition))));
             }
-            match named.iter().find(|at| found.pending.is_open(at)) {
+            let (read, unread): (BTreeSet<_>, BTreeSet<_>) =
+                named.into_iter().partition(|(name, _)| subscribed.contains(name));
+            match unread.iter().find(|at| found.pending.is_open(at)) {
                 Some(at) => Err(unstable(at)),
-                None => Ok(named),
+                None => Ok((read, unread)),
             }
         });
-        let named = match named {
+        let (read, named) = match named {
             Ok(named) => named,
             Err(refusal) => return self.answer(&group, call, Err(refusal), out),
         };
@@ -336,13 +380,31 @@ impl Shard {
         let named: BTreeSet<_> = named.into_iter().filter(there).collect();
         let changes = self.group(&group).forget_offsets(|at, _| named.contains(at));
         self.apply(&group, changes, topics, now, out);
-        let result = |(topic, partition): (TopicName, PartitionId)| v1::CommitResult {
-            topic: topic.to_string(),
-            partition: partition.get(),
-            error: None,
+        let result = |at: &(TopicName, PartitionId)| {
+            let is_read = || Refusal::field(ErrorCode::GroupNotEmpty, "topic", "a member reads this topic");
+            let error = read.contains(at).then(|| wire::error(is_read()));
+            v1::CommitResult { topic: at.0.to_string(), partition: at.1.get(), error }
         };
-        let results = named.into_iter().map(result).collect();
+        let results = named.union(&read).map(result).collect();
         self.answer(&group, call, Ok(Reply::DeleteOffsets(v1::DeleteOffsetsResponse { results })), out);
+    }
+
+    /// The topics whose offsets cannot be deleted, because members read them.
+    ///
+    /// Errors: `GROUP_NOT_EMPTY` if that applies to all topics.
+    fn subscribed_for_deletion(
+        &self,
+        id: &GroupId,
+        rules: Rules,
+        topics: &dyn ImageTopics,
+    ) -> Result<BTreeSet<TopicName>, Refusal> {
+        let of_classic = self.classic_members(id).map(ClassicGroup::subscribed);
+        let subscribed = of_classic.unwrap_or_else(|| Some(self.group(id).subscribed(topics)));
+        if let Some(subscribed) = subscribed.filter(|_| rules == Rules::Kafka) {
+            return Ok(subscribed);
+        }
+        self.check_not_classic(id)?;
+        self.group(id).check_committer(&Committer::Outside).map(|()| BTreeSet::new())
     }
 
     /// The group, if it exists in this shard.

@@ -4,6 +4,7 @@ use super::Shard;
 use super::call::ShardRecord;
 use super::topics::ImageTopics;
 use super::wire;
+use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
 use thalweg_core::group::{Change, GroupId, GroupRecord, OFFSETS_TOPIC};
 use thalweg_core::metadata::command::Refusal;
 
@@ -11,6 +12,8 @@ use thalweg_core::metadata::command::Refusal;
 const BATCH_SLACK: usize = 8 * 1024;
 /// Overhead of an encoded record: its key, numbers and field names.
 const RECORD_BYTES: usize = 1024;
+/// The most bytes of the ids of a group, a member and an instance.
+const ID_BYTES: usize = 3 * MAX_KAFKA_ID_LEN;
 /// Overhead of a record in memory.
 const HELD_RECORD_BYTES: usize = 256;
 /// Maximum bytes of one partition in a value. This is the case where it has its own topic and epoch.
@@ -36,7 +39,9 @@ pub(super) fn bytes_at_most(change: &Change) -> usize {
                 let pattern = wish.pattern.as_ref().map_or(0, String::len);
                 let assignor = wish.assignor.as_ref().map_or(0, String::len);
                 let rack = wish.rack.as_ref().map_or(0, |rack| rack.len());
-                names + pattern + assignor + rack + value.client_id.len() + value.host.len()
+                let protocols =
+                    value.classic_protocols.iter().map(|name| name.len() + NAME_BYTES).sum::<usize>();
+                protocols + names + pattern + assignor + rack + value.client_id.len() + value.host.len()
             }
             Change::Target(_, Some(target)) => partitions(target.len()),
             Change::Current(_, Some(current)) => partitions(current.owned.len() + current.revoking.len()),
@@ -45,7 +50,7 @@ pub(super) fn bytes_at_most(change: &Change) -> usize {
 
 /// Whether the change's record has at most `most` bytes.
 pub(super) fn fits(group: &GroupId, change: &Change, most: usize) -> bool {
-    if bytes_at_most(change) <= most {
+    if bytes_at_most(change) + ID_BYTES <= most {
         return true;
     }
     let (key, value) = GroupRecord { group: group.clone(), change: change.clone() }.encode();
@@ -87,7 +92,9 @@ impl Shard {
 /// The approximate size of a record in memory. Rather too high than too low.
 pub fn record_bytes(record: &ShardRecord) -> usize {
     match record {
-        ShardRecord::Group(record) => HELD_RECORD_BYTES + bytes_at_most(&record.change) - RECORD_BYTES,
+        ShardRecord::Group(record) => {
+            HELD_RECORD_BYTES + record.group.as_str().len() + bytes_at_most(&record.change) - RECORD_BYTES
+        }
         ShardRecord::TransactionEnd(..) => HELD_RECORD_BYTES,
     }
 }

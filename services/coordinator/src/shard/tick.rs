@@ -2,13 +2,14 @@
 
 use super::Shard;
 use super::call::{Now, Output};
+use super::group_entry::{GroupEntry, MemberSession};
 use super::timers::Timer;
 use super::topics::ImageTopics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::TopicName;
-use thalweg_core::group::{Change, Group, GroupId, MemberId};
+use thalweg_core::group::{Change, Group, GroupId, GroupState, MemberId};
 use thalweg_core::metadata::TopicImage;
 use thalweg_core::topic_changes::KnownTopic;
 
@@ -30,7 +31,7 @@ impl Shard {
                 entry.group.members.iter().map(|(id, at)| (id.clone(), Arc::clone(at))).collect();
             for (member, state) in members {
                 if let Some(entry) = self.groups.get_mut(&id) {
-                    let mut session = super::group_entry::MemberSession::new(now.mono, state.session_timeout);
+                    let mut session = MemberSession::new(now.mono, state.session_timeout);
                     session.start_revocation(&state, None, now.mono);
                     entry.sessions.insert(member.clone(), session);
                 }
@@ -83,18 +84,21 @@ impl Shard {
         // Remove all expired members of a group at once, with one epoch change and one write.
         for (id, members) in gone {
             out.counts.expired_members += members.len() as u64;
-            let changes = self.group(&id).removal_changes(&members, now.wall);
-            self.apply(&id, changes, topics, now, out);
+            self.remove_members(&id, &members, topics, now, out);
         }
         for id in assign {
-            let changes = self.group(&id).assign(topics, |topic| topics.spec(topic));
-            if let Err(refusal) = self.check_size(&id, &changes, topics) {
-                tracing::error!(group = %id, reason = refusal.message, "the group keeps its former assignment");
-                continue;
-            }
-            out.counts.rebalances += u64::from(!changes.is_empty());
-            self.apply(&id, changes, topics, now, out);
+            self.assign(&id, topics, now, out);
         }
+    }
+
+    /// Computes the target assignment of a group, unless it is up to date.
+    pub(super) fn assign(&mut self, id: &GroupId, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
+        let changes = self.group(id).assign(topics, |topic| topics.spec(topic));
+        if let Err(refusal) = self.check_size(id, &changes, topics) {
+            return tracing::error!(group = %id, reason = refusal.message, "the group keeps its former assignment");
+        }
+        out.counts.rebalances += u64::from(!changes.is_empty());
+        self.apply(id, changes, topics, now, out);
     }
 
     /// Checks a member whose timer has fired. Returns whether the member must be removed.
@@ -145,6 +149,7 @@ impl Shard {
         let before = self.image.replace(Arc::clone(image));
         if before.is_none() {
             self.finish_transactions(topics, now, out);
+            self.finish_changes_of_protocol(topics, now, out);
         }
         let mut changed: Vec<(TopicName, Option<KnownTopic>, KnownTopic)> = Vec::new();
         // The topics that were created, extended or deleted. `None`: any subscription may mean other topics
@@ -226,11 +231,14 @@ impl Shard {
                 }
             }
             self.apply_offsets(&id, changes, topics, now, out);
-            // The coordinator does not know which topics classic members read, so all their offsets stay.
-            if !self.groups.contains_key(&id) || self.classic_members(&id).is_some() {
-                continue;
-            }
-            let expired = self.group(&id).expire(self.config.offsets_retention, topics, now.steady);
+            let Some(GroupEntry { group, classic, .. }) = self.groups.get(&id) else { continue };
+            let retention = self.config.offsets_retention;
+            let expired = match classic.state() {
+                GroupState::Empty => group.expire(retention, topics, now.steady),
+                GroupState::Stable => group.expire_unread(retention, now.steady, || classic.subscribed()),
+                // A member that is about to join may read any topic.
+                GroupState::Assigning | GroupState::Reconciling => Vec::new(),
+            };
             self.apply(&id, expired, topics, now, out);
         }
     }

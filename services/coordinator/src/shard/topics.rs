@@ -7,6 +7,7 @@ use thalweg_core::access::{Operation, Reader, Resource};
 use thalweg_core::group::heartbeat::MAX_PATTERN;
 use thalweg_core::group::{TopicLookup, TopicSpec};
 use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::pattern::from_re2;
 use thalweg_core::{TopicId, TopicName};
 
 /// Maximum size in bytes of a compiled pattern and of its match cache.
@@ -73,9 +74,9 @@ fn compile(pattern: &str) -> Result<Regex, String> {
         // compile with Unicode.
         with(false).or_else(|_| with(true)).map_err(|error| error.to_string())
     };
-    // Compile the pattern alone first, so that a pattern like `a)
-    // (b` cannot close the group.
-    build(pattern)?;
+    let pattern = from_re2(pattern);
+    // Compile the pattern alone first, so that a pattern like `a)(b` cannot close the group.
+    build(&pattern)?;
     build(&format!("^(?:{pattern})$"))
 }
 

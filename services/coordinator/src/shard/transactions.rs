@@ -9,7 +9,7 @@
 //! missing, the next owner of the shard writes them before it handles calls.
 
 use super::Shard;
-use super::call::{CallId, Now, Output, ShardRecord};
+use super::call::{CallId, Now, Output, Rules, ShardRecord};
 use super::pending_replies::PendingReply;
 use super::topics::ImageTopics;
 use super::wire;
@@ -110,6 +110,7 @@ impl Shard {
         &mut self,
         call: CallId,
         request: internal::CommitTransactionOffsets,
+        rules: Rules,
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
@@ -132,7 +133,14 @@ impl Shard {
             });
         match checked {
             Ok(transaction) => {
-                self.commit_offsets(call, commit.unwrap_or_default(), Some(transaction), topics, now, out);
+                self.commit_offsets(
+                    call,
+                    commit.unwrap_or_default(),
+                    (rules, Some(transaction)),
+                    topics,
+                    now,
+                    out,
+                );
             }
             Err(refusal) => out.replies.push((call, Err(refusal))),
         }

@@ -31,15 +31,15 @@ pub(super) fn invalid(field: &str, message: impl Into<String>) -> Refusal {
 }
 
 pub(super) fn group_id(text: &str) -> Result<GroupId, Refusal> {
-    GroupId::new(text).map_err(|error| invalid("group_id", error.to_string()))
+    GroupId::of_any_protocol(text).map_err(|error| invalid("group_id", error.to_string()))
 }
 
 fn member_id(text: &str) -> Result<MemberId, Refusal> {
-    MemberId::new(text).map_err(|error| invalid("member_id", error.to_string()))
+    MemberId::of_any_protocol(text).map_err(|error| invalid("member_id", error.to_string()))
 }
 
 pub(super) fn instance_id(text: &str) -> Result<Option<InstanceId>, Refusal> {
-    let some = (!text.is_empty()).then(|| InstanceId::new(text)).transpose();
+    let some = (!text.is_empty()).then(|| InstanceId::of_any_protocol(text)).transpose();
     some.map_err(|error| invalid("instance_id", error.to_string()))
 }
 

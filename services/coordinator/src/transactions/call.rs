@@ -2,6 +2,7 @@
 
 use super::config::{DEFAULT_TIMEOUT, TransactionConfig};
 use crate::serving::ShardRequest;
+use crate::shard::Rules;
 use std::time::Duration;
 use thalweg_core::transaction::records::partitions_bytes;
 use thalweg_core::transaction::{
@@ -86,6 +87,8 @@ pub struct End {
     pub leader: LeaderMarkers,
     /// Set if the producer keeps its epoch: the number of its last marker while the transaction was open.
     pub open_after: Option<i32>,
+    /// Kafka does not commit a transaction that has no partition.
+    pub rules: Rules,
 }
 
 /// What the leader of a transaction's partitions does about their markers.
@@ -141,7 +144,11 @@ impl ShardRequest for TransactionCall {
 /// Checks a call about one transactional id.
 ///
 /// Errors: `INVALID_REQUEST`, `UNSUPPORTED` for any other call.
-pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(TransactionalId, IdCall), ApiError> {
+pub fn parse(
+    call: WireCall,
+    rules: Rules,
+    config: &TransactionConfig,
+) -> Result<(TransactionalId, IdCall), ApiError> {
     let (id, call) = match call {
         WireCall::InitProducer(internal::InitTransactionalProducer { request, fresh_producer_id }) => {
             let request = request.unwrap_or_default();
@@ -181,7 +188,7 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
             let who = identity(request.producer_id, request.producer_epoch)?;
             let fresh = ProducerId(fresh_producer_id);
             let leader = leader_markers.as_ref().map(of_leader).transpose()?.unwrap_or_default();
-            let end = End { who, outcome, fresh, trace_context: None, leader, open_after };
+            let end = End { who, outcome, fresh, trace_context: None, leader, open_after, rules };
             (request.transactional_id, IdCall::End(end))
         }
         WireCall::AbortTransaction(request) => (request.transactional_id, IdCall::Abort),
@@ -191,7 +198,7 @@ pub fn parse(call: WireCall, config: &TransactionConfig) -> Result<(Transactiona
         },
         _ => return Err(ApiError::new(ErrorCode::Unsupported, "the call is not about a transactional id")),
     };
-    let id = TransactionalId::new(&id);
+    let id = TransactionalId::of_any_protocol(&id);
     Ok((id.map_err(|error| ApiError::invalid("transactional_id", error.to_string()))?, call))
 }
 
@@ -291,7 +298,7 @@ mod tests {
     use super::*;
 
     fn field(call: WireCall) -> String {
-        let error = parse(call, &TransactionConfig::default()).unwrap_err();
+        let error = parse(call, Rules::Own, &TransactionConfig::default()).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRequest, "{error}");
         error.field.unwrap_or_default()
     }
@@ -329,13 +336,13 @@ mod tests {
         assert_eq!(field(join("t", Vec::new())), "topics");
         assert_eq!(field(WireCall::EndTransaction(Default::default())), "outcome");
         assert_eq!(field(WireCall::DescribeTransaction(Default::default())), "transactional_ids");
-        let other = parse(WireCall::Cancel(Default::default()), &TransactionConfig::default());
+        let other = parse(WireCall::Cancel(Default::default()), Rules::Own, &TransactionConfig::default());
         assert_eq!(other.unwrap_err().code, ErrorCode::Unsupported);
     }
 
     #[test]
     fn a_producer_without_a_timeout_gets_the_default() {
-        let timeout = |call, config: &TransactionConfig| match parse(call, config) {
+        let timeout = |call, config: &TransactionConfig| match parse(call, Rules::Own, config) {
             Ok((_, IdCall::Init(init))) => (init.timeout_ms, init.named),
             other => panic!("{other:?}"),
         };

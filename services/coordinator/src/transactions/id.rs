@@ -5,6 +5,7 @@ use super::entry::{EarlyTransaction, timeout};
 use super::trace::TracedStep;
 use super::{AfterWrite, TransactionShard, concurrent};
 use crate::markers::{MarkerOrder, to_message};
+use crate::shard::Rules;
 use crate::shard::{CallId, Now, WriteId};
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
@@ -51,6 +52,9 @@ impl TransactionShard {
             IdCall::Verify(join) => requests::verify(known, join, self.max_record_partitions, now.wall),
             IdCall::End(End { who, outcome, fresh, open_after: Some(open_after), .. }) => {
                 requests::end_in_epoch(known, *who, *outcome, *fresh, (*open_after, self.lease), now.wall)
+            }
+            IdCall::End(End { who, outcome: Outcome::Commit, fresh, rules: Rules::Kafka, .. }) => {
+                requests::commit_open(known, *who, *fresh, now.wall)
             }
             IdCall::End(End { who, outcome, fresh, .. }) => {
                 requests::end(known, *who, *outcome, *fresh, now.wall)

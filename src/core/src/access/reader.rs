@@ -16,6 +16,13 @@ pub struct Reader {
     pub is_super_user: bool,
 }
 
+impl Reader {
+    /// Whether this caller may act as a member that belongs to `owner`.
+    pub fn may_act_for(&self, owner: Option<&Reader>) -> bool {
+        self.is_super_user || owner.is_none_or(|owner| owner.principal == self.principal)
+    }
+}
+
 impl From<Principal> for Reader {
     fn from(principal: Principal) -> Reader {
         Reader { principal, roles: Vec::new(), is_super_user: false }

@@ -5,28 +5,20 @@ use super::CleanupPolicy;
 use super::TopicCompression;
 use super::TopicConfig;
 use super::value::{Kind, Unit, Value};
+use super::without_effect::WITHOUT_EFFECT;
 use crate::batch::TimestampType;
 
 /// The maximum for sizes that files and the protocol store as signed 32-bit numbers.
-const MAX_I32: i64 = i32::MAX as i64;
+pub(super) const MAX_I32: i64 = i32::MAX as i64;
 
 /// The minimum of `segment.bytes`, as in Kafka: 1 MiB.
 pub const MIN_SEGMENT_BYTES: i64 = 1 << 20;
 
-/// The minimum of `max.message.bytes`: a batch header of 61 bytes and one empty record of 7 bytes. Kafka also
-/// allows 0, which would refuse every record.
-pub const MIN_MESSAGE_BYTES: i64 = 68;
-
-/// The maximum of `max.message.bytes`: 64 MiB. Kafka has no maximum. Thalweg needs one because it holds whole
-/// batches in memory.
+/// The largest batch, whatever `max.message.bytes` says: 64 MiB. Thalweg holds whole batches in memory.
 pub const MAX_MESSAGE_BYTES: i64 = 64 << 20;
 
-/// The minimum of `segment.index.bytes`: one entry of the time index. Kafka's minimum of 4 has no room for an
-/// entry.
-pub const MIN_INDEX_BYTES: i64 = 12;
-
-/// The maximum of `min.insync.replicas`: the maximum number of replicas of a partition.
-pub const MAX_MIN_INSYNC_REPLICAS: i64 = crate::metadata::limits::MAX_REPLICATION_FACTOR as i64;
+/// The smallest index, whatever `segment.index.bytes` says: one entry of the time index.
+pub(super) const MIN_INDEX_BYTES: i64 = 12;
 
 /// A key of the catalogue.
 #[derive(Debug)]
@@ -48,15 +40,15 @@ pub struct ConfigKey {
 impl ConfigKey {
     /// The key with this name.
     pub fn find(name: &str) -> Option<&'static ConfigKey> {
-        CATALOGUE.binary_search_by(|key| key.name.cmp(name)).ok().map(|found| &CATALOGUE[found])
+        CATALOGUE.iter().chain(WITHOUT_EFFECT).find(|key| key.name == name)
     }
 }
 
-const fn at_least(min: i64) -> Kind {
+pub(super) const fn at_least(min: i64) -> Kind {
     Kind::Int { min, max: i64::MAX, minus_one: None }
 }
 
-const fn between(min: i64, max: i64) -> Kind {
+pub(super) const fn between(min: i64, max: i64) -> Kind {
     Kind::Int { min, max, minus_one: None }
 }
 
@@ -94,7 +86,7 @@ macro_rules! catalogue {
 catalogue! {
     "cleanup.policy" Kind::CleanupPolicy, None, "delete",
         Word(word) => config { config.cleanup_policy = CleanupPolicy::from_word(word) },
-        "What happens to old records. \"delete\" deletes whole segments when retention.ms or retention.bytes is reached. \"compact\" keeps the last record of each key, and refuses records without a key. \"compact,delete\" does both.";
+        "What happens to old records. \"delete\" deletes whole segments when retention.ms or retention.bytes is reached. \"compact\" keeps the last record of each key, and refuses records without a key. \"compact,delete\" does both, and an empty value keeps all records.";
     "compression.type" Kind::Choice(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]), None, "producer",
         Word(word) => config { config.compression_type = TopicCompression::from_word(word) },
         "The codec in which batches are stored. \"producer\" keeps the codec of the producer. With any other value, the leader compresses batches again that have another codec.";
@@ -116,9 +108,9 @@ catalogue! {
     "max.compaction.lag.ms" at_least(1), Milliseconds, "9223372036854775807",
         Int(number) => config { config.max_compaction_lag_ms = unless_never(number) },
         "The maximum time that a record of a compacted log stays uncompacted, regardless of min.cleanable.dirty.ratio. The active segment is closed when it reaches this age.";
-    "max.message.bytes" between(MIN_MESSAGE_BYTES, MAX_MESSAGE_BYTES), Bytes, "1048588",
-        Int(number) => config { config.max_message_bytes = number as usize },
-        "The maximum size of a batch of records, as it is sent (after compression).";
+    "max.message.bytes" between(0, MAX_I32), Bytes, "1048588",
+        Int(number) => config { config.max_message_bytes = number.min(MAX_MESSAGE_BYTES) as usize },
+        "The maximum size of a batch of records, as it is sent (after compression). A batch has at most 64 MiB, also if the value is higher.";
     "message.timestamp.after.max.ms" at_least(0), Milliseconds, "3600000",
         Int(number) => config { config.message_timestamp_after_max_ms = unless_never(number) },
         "How far a record's timestamp may be ahead of the leader's clock. Only applies to message.timestamp.type=CreateTime.";
@@ -134,23 +126,23 @@ catalogue! {
     "min.compaction.lag.ms" at_least(0), Milliseconds, "0",
         Int(number) => config { config.min_compaction_lag_ms = number },
         "The minimum time that a record of a compacted log stays uncompacted.";
-    "min.insync.replicas" between(1, MAX_MIN_INSYNC_REPLICAS), Replicas, "1",
+    "min.insync.replicas" between(1, MAX_I32), Replicas, "1",
         Int(number) => config { config.min_insync_replicas = number as usize },
         "The number of replicas that must be in sync for an acks=all append to be accepted.";
     "preallocate" Kind::Bool, None, "false",
         Bool(flag) => config { config.preallocate = flag },
         "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, none is reserved.";
-    "retention.bytes" or_minus_one(0, "no limit"), Bytes, "-1",
+    "retention.bytes" at_least(i64::MIN), Bytes, "-1",
         Int(number) => config { config.retention_bytes = unless_negative(number).map(|number| number as u64) },
-        "The maximum size of a partition. When it is exceeded, the oldest segments are deleted.";
+        "The maximum size of a partition. When it is exceeded, the oldest segments are deleted. A negative value sets no limit.";
     "retention.ms" or_minus_one(0, "no limit"), Milliseconds, "604800000",
         Int(number) => config { config.retention_ms = unless_negative(number) },
         "How long records are kept after they were written, regardless of their timestamps. A segment is deleted when its last record reaches this age.";
     "segment.bytes" between(MIN_SEGMENT_BYTES, MAX_I32), Bytes, "1073741824",
         Int(number) => config { config.segment_bytes = number as u64 },
         "The size of a segment file at which the next segment is started.";
-    "segment.index.bytes" between(MIN_INDEX_BYTES, MAX_I32), Bytes, "10485760",
-        Int(number) => config { config.segment_index_bytes = number as u64 },
+    "segment.index.bytes" between(4, MAX_I32), Bytes, "10485760",
+        Int(number) => config { config.segment_index_bytes = number.max(MIN_INDEX_BYTES) as u64 },
         "The maximum size of a segment's index files. When an index is full, the next segment is started.";
     "segment.jitter.ms" at_least(0), Milliseconds, "0",
         Int(number) => config { config.segment_jitter_ms = number },

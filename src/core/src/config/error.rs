@@ -59,7 +59,7 @@ impl ConfigError {
         ErrorCode::InvalidConfig
     }
 
-    pub(super) fn unknown(key: &str) -> ConfigError {
+    pub(crate) fn unknown(key: &str) -> ConfigError {
         ConfigError::UnknownKey { key: echo(key), nearest: nearest(key) }
     }
 }

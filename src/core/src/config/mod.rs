@@ -7,14 +7,17 @@ mod error;
 mod tests;
 mod units;
 mod value;
+mod without_effect;
 
 pub use catalogue::{CATALOGUE, ConfigKey};
 pub use error::ConfigError;
 pub use units::{expand_unit, with_unit};
 pub use value::{Allowed, Kind, MAX_VALUE_LEN, Unit};
+pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
+use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
 
 /// The settings of one topic: keys and values as text. Keys that are not in the map have their defaults.
@@ -51,7 +54,7 @@ impl TopicCompression {
     }
 }
 
-/// `cleanup.policy`: what happens to old records. At least one of the fields is true.
+/// `cleanup.policy`: what happens to old records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Whether only the last record of each key is kept.
@@ -71,6 +74,7 @@ impl CleanupPolicy {
         match word {
             "compact" => CleanupPolicy { compact: true, delete: false },
             "compact,delete" => CleanupPolicy { compact: true, delete: true },
+            "" => CleanupPolicy { compact: false, delete: false },
             _ => CleanupPolicy::default(),
         }
     }
@@ -215,6 +219,25 @@ pub fn normalize(key: &str, given: &str) -> Result<String, ConfigError> {
     key.kind.parse(key.name, key.unit, given).map(|value| value.to_string())
 }
 
+/// Whether programs below [`KAFKA_VALUES_LEVEL`](crate::metadata::features::KAFKA_VALUES_LEVEL) refuse this
+/// normalized setting.
+pub fn needs_kafka_values(key: &str, value: &str) -> bool {
+    let is_outside = |min, max| value.parse::<i64>().is_ok_and(|number| !(min..=max).contains(&number));
+    match key {
+        "cleanup.policy" => value.is_empty(),
+        "max.message.bytes" => is_outside(68, catalogue::MAX_MESSAGE_BYTES),
+        "min.insync.replicas" => is_outside(1, MAX_REPLICATION_FACTOR as i64),
+        "retention.bytes" => is_outside(-1, i64::MAX),
+        "segment.index.bytes" => is_outside(catalogue::MIN_INDEX_BYTES, i64::MAX),
+        _ => WITHOUT_EFFECT.iter().any(|one| one.name == key),
+    }
+}
+
+/// The keys that describe a topic with these settings: the catalogue, and the keys without effect that are set.
+pub fn described_keys(overrides: &Overrides) -> impl Iterator<Item = &'static ConfigKey> {
+    CATALOGUE.iter().chain(WITHOUT_EFFECT.iter().filter(|key| overrides.contains_key(key.name)))
+}
+
 /// The description of one key, for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
@@ -234,8 +257,7 @@ pub struct ConfigEntry {
 
 /// All keys with their values for these settings, ordered by name.
 pub fn describe(overrides: &Overrides) -> Vec<ConfigEntry> {
-    CATALOGUE
-        .iter()
+    described_keys(overrides)
         .map(|key| {
             let given = overrides.get(key.name);
             ConfigEntry {

@@ -10,11 +10,11 @@ fn refusal(key: &str, value: &str) -> String {
 
 #[test]
 fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
-    assert!(CATALOGUE.windows(2).all(|pair| pair[0].name < pair[1].name), "lookups search it by halves");
+    assert!(CATALOGUE.windows(2).all(|pair| pair[0].name < pair[1].name));
     let defaults: Overrides =
         CATALOGUE.iter().map(|key| (key.name.to_owned(), key.default.to_owned())).collect();
     assert_eq!(TopicConfig::resolve(&defaults), Ok(TopicConfig::default()));
-    for key in CATALOGUE {
+    for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         assert_eq!(normalize(key.name, key.default).as_deref(), Ok(key.default), "{}", key.name);
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
@@ -89,8 +89,12 @@ fn values_at_the_limits_are_accepted_and_others_refused() {
         ("segment.bytes", "1048576", "1048575"),
         ("segment.bytes", "2147483647", "2147483648"),
         ("segment.ms", "1", "0"),
-        ("max.message.bytes", "68", "67"),
-        ("max.message.bytes", "67108864", "67108865"),
+        ("max.message.bytes", "0", "-1"),
+        ("max.message.bytes", "2147483647", "2147483648"),
+        ("compression.gzip.level", "-1", "0"),
+        ("leader.replication.throttled.replicas", "0:1, 1:2", "0"),
+        ("message.format.version", "2.8-IV1", "new"),
+        ("remote.storage.enable", "FALSE", "true"),
         ("retention.ms", "-1", "-2"),
         ("retention.ms", "9223372036854775807", "9223372036854775808"),
         ("min.insync.replicas", "1", "0"),
@@ -106,7 +110,7 @@ fn values_at_the_limits_are_accepted_and_others_refused() {
         ("message.timestamp.type", "CreateTime", "createtime"),
         ("segment.ms", "+5", "5ms"),
         ("index.interval.bytes", "0", "1e3"),
-        ("segment.index.bytes", "12", "11"),
+        ("segment.index.bytes", "4", "3"),
     ] {
         assert!(TopicConfig::resolve(&overrides(&[(key, good)])).is_ok(), "{key}={good}");
         assert!(TopicConfig::resolve(&overrides(&[(key, bad)])).is_err(), "{key}={bad}");
@@ -148,11 +152,12 @@ fn the_cleanup_policy_is_a_list() {
         ("delete,compact", true, true),
         ("delete , compact", true, true),
         ("delete,delete", false, true),
+        ("", false, false),
     ] {
         let config = TopicConfig::resolve(&overrides(&[("cleanup.policy", given)])).unwrap();
         assert_eq!(config.cleanup_policy, CleanupPolicy { compact, delete }, "{given}");
     }
-    for bad in ["", ",", "compact,", "Compact", "compact delete", "none"] {
+    for bad in [",", "compact,", "Compact", "compact delete", "none"] {
         let error = TopicConfig::resolve(&overrides(&[("cleanup.policy", bad)])).unwrap_err();
         assert_eq!(error.code(), crate::ErrorCode::InvalidConfig, "{bad}");
     }
@@ -214,10 +219,20 @@ fn describe_marks_the_settings_of_the_topic() {
 /// Bug s04: a setting that a call had changed ran commands, or read files.
 #[test]
 fn s04_no_setting_names_a_file_an_address_or_a_command() {
-    for key in CATALOGUE {
+    for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         match key.kind {
+            Kind::False | Kind::Replicas | Kind::Version => assert!(normalize(key.name, "/bin/sh").is_err()),
             Kind::Int { .. } | Kind::Ratio | Kind::Bool | Kind::CleanupPolicy => {}
             Kind::Choice(words) => assert!(!words.is_empty(), "{}", key.name),
         }
     }
+}
+
+#[test]
+fn a_size_beyond_what_the_log_can_use_counts_as_its_limit() {
+    let given = overrides(&[("max.message.bytes", "2147483647"), ("segment.index.bytes", "4")]);
+    let config = TopicConfig::resolve(&given).unwrap();
+    assert_eq!((config.max_message_bytes, config.segment_index_bytes), (64 << 20, 12));
+    assert!(given.iter().all(|(key, value)| needs_kafka_values(key, value)));
+    assert!(CATALOGUE.iter().all(|key| !needs_kafka_values(key.name, key.default)));
 }

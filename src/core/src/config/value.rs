@@ -58,8 +58,14 @@ pub enum Kind {
     Bool,
     /// One of these words.
     Choice(&'static [&'static str]),
-    /// `cleanup.policy`: a list with `compact`, `delete` or both.
+    /// `cleanup.policy`: a list with `compact`, `delete`, both or neither.
     CleanupPolicy,
+    /// Only `false`, for a feature that does not exist.
+    False,
+    /// `*`, or a list of `PARTITION:BROKER`.
+    Replicas,
+    /// A version of Kafka, such as `3.0-IV1`.
+    Version,
 }
 
 /// The allowed values of a key, as text for a message.
@@ -73,12 +79,13 @@ impl fmt::Display for Allowed {
 }
 
 /// A validated value. Its [`fmt::Display`] is the normalized text form, which is stored and shown.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Value {
     Int(i64),
     Ratio(f64),
     Bool(bool),
     Word(&'static str),
+    Text(String),
 }
 
 impl fmt::Display for Value {
@@ -88,6 +95,7 @@ impl fmt::Display for Value {
             Value::Ratio(number) => number.fmt(f),
             Value::Bool(flag) => flag.fmt(f),
             Value::Word(word) => f.write_str(word),
+            Value::Text(text) => f.write_str(text),
         }
     }
 }
@@ -109,6 +117,7 @@ impl Kind {
                     unit => format!("a whole number of {unit}"),
                 };
                 let range = match max {
+                    _ if min == i64::MIN => what,
                     i64::MAX => format!("{what}, {min} or more"),
                     max => format!("{what} from {min} to {max}"),
                 };
@@ -121,13 +130,17 @@ impl Kind {
             Kind::Bool => "\"true\" or \"false\"".to_owned(),
             Kind::Choice(words) => format!("one of {}", words.join(", ")),
             Kind::CleanupPolicy => "a list of compact, delete".to_owned(),
+            Kind::False => "\"false\"".to_owned(),
+            Kind::Replicas => "\"*\" or a list of PARTITION:BROKER".to_owned(),
+            Kind::Version => "a version, such as 3.0-IV1".to_owned(),
         })
     }
 
     /// Parses a value of `key`. Surrounding whitespace is ignored, as in Kafka.
     pub(super) fn parse(self, key: &'static str, unit: Unit, given: &str) -> Result<Value, ConfigError> {
-        let text = if given.len() <= MAX_VALUE_LEN { given.trim() } else { "" };
+        let text = given.trim();
         let value = match self {
+            _ if given.len() > MAX_VALUE_LEN => None,
             Kind::Int { min, max, minus_one } => text
                 .parse()
                 .ok()
@@ -140,10 +153,12 @@ impl Kind {
                 })
             }
             Kind::Bool if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
-            Kind::Bool if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
-            Kind::Bool => None,
+            Kind::Bool | Kind::False if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
+            Kind::Bool | Kind::False => None,
             Kind::Choice(words) => words.iter().find(|word| **word == text).map(|word| Value::Word(word)),
             Kind::CleanupPolicy => cleanup_policy(text),
+            Kind::Replicas => is_replica_list(text).then(|| Value::Text(text.to_owned())),
+            Kind::Version => is_version(text).then(|| Value::Text(text.to_owned())),
         };
         value.ok_or_else(|| ConfigError::IllegalValue {
             key,
@@ -153,10 +168,24 @@ impl Kind {
     }
 }
 
+fn is_number(text: &str) -> bool {
+    text.parse::<u32>().is_ok()
+}
+
+fn is_replica_list(text: &str) -> bool {
+    let is_replica =
+        |one: &str| one.trim().split_once(':').is_some_and(|(a, b)| is_number(a) && is_number(b));
+    matches!(text, "" | "*") || text.split(',').all(is_replica)
+}
+
+fn is_version(text: &str) -> bool {
+    text.replacen("-IV", ".", 1).split('.').all(is_number)
+}
+
 /// Normalizes the policy: no duplicates, `compact` first.
 fn cleanup_policy(text: &str) -> Option<Value> {
     let (mut compact, mut delete) = (false, false);
-    for word in text.split(',') {
+    for word in text.split(',').filter(|_| !text.is_empty()) {
         match word.trim() {
             "compact" => compact = true,
             "delete" => delete = true,
@@ -166,6 +195,7 @@ fn cleanup_policy(text: &str) -> Option<Value> {
     Some(Value::Word(match (compact, delete) {
         (true, true) => "compact,delete",
         (true, false) => "compact",
-        (false, _) => "delete",
+        (false, true) => "delete",
+        (false, false) => "",
     }))
 }

@@ -118,7 +118,7 @@ impl Group {
     /// Errors: `UNKNOWN_MEMBER`. A client that has become another principal joins when its session has ended.
     pub fn check_owner(&self, member: &str, caller: &Reader) -> Result<(), Refusal> {
         let owner = self.members.get(member).and_then(|member| member.subscription.reader.as_ref());
-        if caller.is_super_user || owner.is_none_or(|owner| owner.principal == caller.principal) {
+        if caller.may_act_for(owner) {
             return Ok(());
         }
         let message = "a member with this id belongs to another principal; choose another id";
@@ -436,7 +436,7 @@ impl Group {
         })
     }
 
-    fn next(&self, id: &MemberId, current: &Current, report: Option<Report<'_>>) -> Current {
+    pub(super) fn next(&self, id: &MemberId, current: &Current, report: Option<Report<'_>>) -> Current {
         if self.waits_for_target(current) {
             return current.clone();
         }
@@ -483,6 +483,7 @@ impl MemberValue {
             host: Arc::clone(&beat.host),
             session_timeout_ms: millis(beat.session_timeout),
             rebalance_timeout_ms: millis(beat.rebalance_timeout),
+            classic_protocols: Vec::new(),
         }
     }
 }

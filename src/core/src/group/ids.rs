@@ -7,12 +7,15 @@ use std::sync::Arc;
 
 /// The maximum length of a group id, member id or instance id, in bytes.
 pub const MAX_ID_LEN: usize = 249;
+/// The same for ids that come from Kafka's clients. Every offset of a group is stored with the group's id.
+pub const MAX_KAFKA_ID_LEN: usize = 4_096;
 
 /// The text is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what} has 1 to {MAX_ID_LEN} bytes without control characters")]
+#[error("{what} has 1 to {max_len} bytes without control characters")]
 pub struct IdError {
     what: &'static str,
+    max_len: usize,
 }
 
 macro_rules! text_id {
@@ -25,8 +28,18 @@ macro_rules! text_id {
         impl $name {
             /// Checks the text.
             pub fn new(text: &str) -> Result<$name, IdError> {
-                let legal = (1..=MAX_ID_LEN).contains(&text.len()) && !text.chars().any(char::is_control);
-                if legal { Ok($name(text.into())) } else { Err(IdError { what: $what }) }
+                $name::up_to(text, MAX_ID_LEN)
+            }
+
+            /// Checks an id that may come from any protocol, such as a stored one.
+            pub fn of_any_protocol(text: &str) -> Result<$name, IdError> {
+                $name::up_to(text, MAX_KAFKA_ID_LEN)
+            }
+
+            /// Checks a text that may have `max_len` bytes.
+            pub fn up_to(text: &str, max_len: usize) -> Result<$name, IdError> {
+                let legal = (1..=max_len).contains(&text.len()) && !text.chars().any(char::is_control);
+                if legal { Ok($name(text.into())) } else { Err(IdError { what: $what, max_len }) }
             }
 
             /// The text.

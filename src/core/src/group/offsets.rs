@@ -74,10 +74,6 @@ impl Group {
             let message = format!("an offset's metadata has at most {MAX_OFFSET_METADATA} bytes");
             return Err(Refusal::field(ErrorCode::InvalidRequest, "metadata", message));
         }
-        if offset.offset.get() < 0 {
-            let message = "an offset is 0 or more";
-            return Err(Refusal::field(ErrorCode::InvalidRequest, "offset", message));
-        }
         Ok(Change::Offset(topic.clone(), partition, Some(offset)))
     }
 
@@ -120,16 +116,10 @@ impl Group {
         topics: &(impl TopicLookup + ?Sized),
         now: Timestamp,
     ) -> Vec<Change> {
-        let old = |since: Timestamp| {
-            u128::try_from(now.millis_since(since)).is_ok_and(|age| age >= retention.as_millis())
-        };
         if !self.members.is_empty() {
-            if !self.offsets.values().any(|offset| old(offset.at)) {
-                return Vec::new();
-            }
-            let subscribed = self.subscribed(topics);
-            return self.forget_offsets(|(name, _), offset| old(offset.at) && !subscribed.contains(name));
+            return self.expire_unread(retention, now, || Some(self.subscribed(topics)));
         }
+        let old = |since| is_old(since, retention, now);
         let is_open = self.pending.first_open().is_some();
         if is_open || self.empty_since.is_some_and(|since| !old(since)) && !self.offsets.is_empty() {
             return Vec::new();
@@ -139,6 +129,21 @@ impl Group {
             changes.push(Change::Group(None));
         }
         changes
+    }
+
+    /// The changes that delete offsets older than `retention` of the topics that no member reads. `subscribed`
+    /// returns the topics that they read, or `None` if those are not known.
+    pub fn expire_unread(
+        &self,
+        retention: Duration,
+        now: Timestamp,
+        subscribed: impl FnOnce() -> Option<BTreeSet<TopicName>>,
+    ) -> Vec<Change> {
+        let old = |offset: &CommittedOffset| is_old(offset.at, retention, now);
+        let Some(subscribed) = self.offsets.values().any(old).then(subscribed).flatten() else {
+            return Vec::new();
+        };
+        self.forget_offsets(|(name, _), offset| old(offset) && !subscribed.contains(name))
     }
 
     /// The new start offsets after a topic has changed since its last known state `before`. The group starts
@@ -220,6 +225,10 @@ impl Group {
         };
         picked.flat_map(|(at, _)| forget(at)).collect()
     }
+}
+
+fn is_old(since: Timestamp, retention: Duration, now: Timestamp) -> bool {
+    u128::try_from(now.millis_since(since)).is_ok_and(|age| age >= retention.as_millis())
 }
 
 /// The error for an operation that must wait until a transaction has ended.

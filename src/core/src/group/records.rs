@@ -92,6 +92,9 @@ pub struct MemberValue {
     pub session_timeout_ms: u64,
     /// In milliseconds.
     pub rebalance_timeout_ms: u64,
+    /// See [`Member::classic_protocols`](super::state::Member::classic_protocols).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub classic_protocols: Vec<Arc<str>>,
 }
 
 /// A key or value that this version cannot decode.
@@ -152,7 +155,8 @@ impl GroupRecord {
         if !known.contains(&kind) {
             return Err(RecordError::UnknownKind(kind));
         }
-        let group = GroupId::new(key.text()?).map_err(|_| RecordError::Malformed("the group's id"))?;
+        let group =
+            GroupId::of_any_protocol(key.text()?).map_err(|_| RecordError::Malformed("the group's id"))?;
         let change = match kind {
             OFFSET_KEY | PENDING_KEY => {
                 let topic = TopicName::new(key.text()?).map_err(|_| RecordError::Malformed("the topic"))?;
@@ -166,8 +170,8 @@ impl GroupRecord {
             CLASSIC_KEY => Change::Classic(value.map(unpack).transpose()?.map(Arc::new)),
             GROUP_KEY => Change::Group(value.map(unpack).transpose()?),
             _ => {
-                let member =
-                    MemberId::new(key.text()?).map_err(|_| RecordError::Malformed("the member's id"))?;
+                let member = MemberId::of_any_protocol(key.text()?)
+                    .map_err(|_| RecordError::Malformed("the member's id"))?;
                 match kind {
                     MEMBER_KEY => Change::Member(member, value.map(unpack).transpose()?),
                     TARGET_KEY => {
@@ -315,6 +319,7 @@ mod tests {
             host: "h".into(),
             session_timeout_ms: 45_000,
             rebalance_timeout_ms: 300_000,
+            classic_protocols: vec!["range".into()],
         };
         let Change::Offset(_, _, Some(committed)) = offset().change else { unreachable!("it has an offset") };
         let pending = PendingOffset {

@@ -93,6 +93,7 @@ impl Group {
             host: Arc::clone(&value.host),
             session_timeout: Duration::from_millis(value.session_timeout_ms),
             rebalance_timeout: Duration::from_millis(value.rebalance_timeout_ms),
+            classic_protocols: value.classic_protocols.clone(),
             current: had.unwrap_or_default(),
         };
         self.members.insert(id.clone(), Arc::new(member));
@@ -137,6 +138,7 @@ impl Member {
             host: Arc::clone(&self.host),
             session_timeout_ms: millis(self.session_timeout),
             rebalance_timeout_ms: millis(self.rebalance_timeout),
+            classic_protocols: self.classic_protocols.clone(),
         }
     }
 }

@@ -66,6 +66,9 @@ pub struct Subscription {
     pub reader: Option<Reader>,
 }
 
+/// A pattern that matches no topic. It stands for an empty subscription, which only Kafka's clients may have.
+pub const NO_TOPIC: &str = "^$";
+
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
@@ -81,6 +84,8 @@ pub struct Member {
     pub session_timeout: Duration,
     /// The maximum time for giving back revoked partitions, and between two polls (`max.poll.interval.ms`).
     pub rebalance_timeout: Duration,
+    /// The assignors of a member with the classic protocol, the preferred one first. Empty for other members.
+    pub classic_protocols: Vec<Arc<str>>,
     /// The member's current partitions.
     pub current: Current,
 }
@@ -138,7 +143,7 @@ impl Attempt {
 /// An offset that a group has committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedOffset {
-    /// The next offset to read.
+    /// The next offset to read. Kafka's clients commit a negative one to say that there is none.
     pub offset: Offset,
     /// The leader epoch of the last record that was read; `NONE` if the client does not know it.
     pub leader_epoch: LeaderEpoch,
@@ -175,6 +180,13 @@ impl CommittedOffset {
     /// Whether the offset belongs to this topic, not to an earlier topic with the same name.
     pub fn is_of(&self, topic: TopicId) -> bool {
         self.topic.is_none_or(|of| of == topic)
+    }
+}
+
+impl Member {
+    /// Whether the member uses Kafka's classic protocol.
+    pub fn is_classic(&self) -> bool {
+        !self.classic_protocols.is_empty()
     }
 }
 

@@ -171,7 +171,7 @@ impl Group {
     }
 
     /// The topic names that the members subscribe to, including names that match their patterns.
-    pub(super) fn subscribed(&self, topics: &(impl TopicLookup + ?Sized)) -> BTreeSet<TopicName> {
+    pub fn subscribed(&self, topics: &(impl TopicLookup + ?Sized)) -> BTreeSet<TopicName> {
         self.subscriptions().flat_map(|wish| readable(wish, topics)).collect()
     }
 

@@ -53,6 +53,10 @@ pub const SECURE_KAFKA_LEVEL: u16 = 10;
 /// The first feature level at which each transaction of a shared epoch is known by the marker before it.
 pub const MARKER_HISTORY_LEVEL: u16 = 11;
 
+/// The first feature level that stores all that Kafka accepts: its values of settings, its ids, negative offsets,
+/// and groups with members of both protocols.
+pub const KAFKA_VALUES_LEVEL: u16 = 12;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -67,6 +71,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "brokers can have a port for Kafka's protocol",
     "transactions over Kafka's protocol; passwords for SCRAM; rules with the operations that only Kafka has",
     "transactions of Kafka's older protocol keep their own outcome if a marker is lost",
+    "all of Kafka's values of topic settings; long ids, negative offsets and groups with both protocols on Kafka's port",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

@@ -32,4 +32,4 @@ pub use shared_epoch::{InSharedEpoch, SharedEpoch};
 pub use state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
-pub use write::{TransactionalBatch, TransactionalWrite};
+pub use write::{BatchToWrite, TransactionalWrite};

@@ -78,8 +78,8 @@ impl TransactionRecord {
         if kind != KEY {
             return Err(RecordError::UnknownKind(kind));
         }
-        let id =
-            TransactionalId::new(key.text()?).map_err(|_| RecordError::Malformed("the transactional id"))?;
+        let id = TransactionalId::of_any_protocol(key.text()?)
+            .map_err(|_| RecordError::Malformed("the transactional id"))?;
         if !key.is_empty() {
             return Err(RecordError::Malformed("bytes follow the key"));
         }

@@ -265,6 +265,21 @@ pub fn end(
     }
 }
 
+/// Commits like [`end`], but as Kafka does: a transaction without partitions is an `INVALID_TRANSACTION_STATE`.
+pub fn commit_open(
+    known: Option<&TransactionMetadata>,
+    who: ProducerIdentity,
+    fresh: ProducerId,
+    now: Timestamp,
+) -> Decided {
+    let state = existing(known)?;
+    let is_open = state.state == TransactionState::Ongoing || state.state.decided().is_some();
+    if state.current() == Some(who) && !is_open {
+        return refuse(ErrorCode::InvalidTransactionState, "no transaction is open");
+    }
+    end(known, who, Outcome::Commit, fresh, now)
+}
+
 /// Commits or aborts a transaction whose producer keeps its epoch. `open_after` is what
 /// [`last_marker`](TransactionMetadata::last_marker) was while it was open, or negative. `lease` is that of the
 /// shard's owner.

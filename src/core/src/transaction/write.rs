@@ -10,14 +10,16 @@ pub struct TransactionalWrite<'a> {
     /// Whether the producer adds the partitions to its transaction itself. The write then adds none.
     pub only_verifies: bool,
     /// The batches.
-    pub batches: Vec<TransactionalBatch<'a>>,
+    pub batches: Vec<BatchToWrite<'a>>,
 }
 
-/// One batch of a [`TransactionalWrite`].
+/// One batch of a write of Kafka's clients, such as a [`TransactionalWrite`].
 #[derive(Debug)]
-pub struct TransactionalBatch<'a> {
+pub struct BatchToWrite<'a> {
     /// The topic's name.
     pub topic: &'a str,
+    /// The id that the topic must have. Empty: it is not checked.
+    pub topic_id: &'a [u8],
     /// The partition's number.
     pub partition: i32,
     /// The encoded batch. It is not checked yet.

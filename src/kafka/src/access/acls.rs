@@ -64,11 +64,13 @@ fn number<T: PartialEq>(table: &[(i8, T)], value: &T) -> Option<i8> {
 /// The operations that the caller may do with a resource, as Kafka's set of bits. If the request does not ask for
 /// them, the value that stands for that.
 pub(crate) fn authorized_operations(call: &Call, is_wanted: bool, resource: Resource<'_>) -> i32 {
-    use Operation::{All, ClusterAction, Delete, Describe, IdempotentWrite, Read, Write};
+    use Operation::{
+        All, AlterConfigs, ClusterAction, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
+    };
     let exists = |operation| match resource.kind {
         ResourceType::Topic => !matches!(operation, All | ClusterAction | IdempotentWrite),
         ResourceType::Cluster => !matches!(operation, All | Read | Write | Delete),
-        ResourceType::Group => matches!(operation, Read | Delete | Describe),
+        ResourceType::Group => matches!(operation, Read | Delete | Describe | DescribeConfigs | AlterConfigs),
         ResourceType::TransactionalId => matches!(operation, Write | Describe),
     };
     let allowed =

@@ -17,6 +17,10 @@ const USER: &str = "user";
 const BYTES_IN: &str = "producer_byte_rate";
 const BYTES_OUT: &str = "consumer_byte_rate";
 
+// How a filter matches the name of an entity.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+
 /// Kafka's name of a principal; `None` for the default user. Other principals than users keep their kind.
 fn entity_name(principal: &str) -> Option<&str> {
     (principal != Principal::EVERYONE).then(|| principal.strip_prefix("user:").unwrap_or(principal))
@@ -30,8 +34,6 @@ fn principal_of(entity_name: Option<&str>) -> Result<String, ApiError> {
 }
 
 fn matches(component: &ComponentData, name: Option<&str>) -> bool {
-    const EXACT: i8 = 0;
-    const DEFAULT: i8 = 1;
     &*component.entity_type == USER
         && match component.match_type {
             EXACT => name.is_some() && name == component.match_.as_deref(),
@@ -44,6 +46,14 @@ pub(crate) async fn describe_quotas(
     call: &Call,
     request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
+    for one in &request.components {
+        let error_code = match &*one.entity_type {
+            USER | "client-id" | "ip" if (one.match_type == EXACT) == one.match_.is_some() => continue,
+            USER | "client-id" | "ip" => codes::INVALID_REQUEST,
+            _ => codes::UNSUPPORTED_VERSION,
+        };
+        return message!(DescribeClientQuotasResponse { error_code, entries: None });
+    }
     let listed = call.operations.list_quotas(v1::ListQuotasRequest {}).await;
     let (error_code, error_message) = codes::of(&listed, codes::of_cluster);
     let entry = |quota: &v1::Quota| {

@@ -82,7 +82,11 @@ pub(crate) async fn join(call: &Call, request: JoinGroupRequest) -> JoinGroupRes
     if error_code != codes::NONE {
         let member_id =
             if error_code == codes::MEMBER_ID_REQUIRED { new_member_id.into() } else { request.member_id };
-        return message!(JoinGroupResponse { error_code, member_id });
+        return message!(JoinGroupResponse {
+            error_code,
+            member_id,
+            protocol_name: (version < 7).then(StrBytes::default)
+        });
     }
     let members = reply.members.into_iter().map(|member| {
         message!(JoinGroupResponseMember {
@@ -103,6 +107,9 @@ pub(crate) async fn join(call: &Call, request: JoinGroupRequest) -> JoinGroupRes
 }
 
 pub(crate) async fn sync(call: &Call, request: SyncGroupRequest) -> SyncGroupResponse {
+    if call.header.version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
+        return message!(SyncGroupResponse { error_code: codes::INCONSISTENT_GROUP_PROTOCOL });
+    }
     let assignments = request
         .assignments
         .into_iter()
@@ -144,6 +151,8 @@ pub(crate) async fn leave(call: &Call, request: LeaveGroupRequest) -> LeaveGroup
     let members: Vec<MemberResponse> = stream::iter(removals).buffered(CONCURRENT_LEAVES).collect().await;
     // Clients look for a failure of the whole group only at the top.
     let of_member = [codes::NONE, codes::UNKNOWN_MEMBER_ID, codes::FENCED_INSTANCE_ID];
-    let error_code = members.iter().map(|member| member.error_code).find(|code| !of_member.contains(code));
-    message!(LeaveGroupResponse { error_code: error_code.unwrap_or(codes::NONE), members })
+    match members.iter().map(|member| member.error_code).find(|code| !of_member.contains(code)) {
+        Some(error_code) => message!(LeaveGroupResponse { error_code }),
+        None => message!(LeaveGroupResponse { members }),
+    }
 }

@@ -6,18 +6,15 @@ use crate::codes;
 use crate::session::Call;
 use kafka_wire::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use kafka_wire_core::Uuid;
+use kafka_wire_core::{StrBytes, Uuid};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use thalweg_core::ErrorCode as E;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::MemberEpoch;
+use thalweg_core::group::state::NO_TOPIC;
 use thalweg_core::group::timeouts::REBALANCE_TIMEOUTS;
+use thalweg_core::{ErrorCode as E, TopicName};
 use thalweg_proto::{ApiError, v1};
-
-/// A pattern that matches no topic. It stands for an empty subscription, which the coordinator refuses. A client
-/// sends one if it matches a pattern itself and finds nothing.
-pub(super) const NO_TOPIC: &str = "^$";
 
 /// The member that has last sent a heartbeat on a connection. A client sends only the fields that have changed,
 /// and all of them on a new connection. The coordinator takes a subscription only as a whole.
@@ -50,7 +47,9 @@ impl LastMember {
         }
         let v1::GroupSubscription { topics, pattern, assignor, rack } = &mut known.subscription;
         if let Some(names) = &request.subscribed_topic_names {
-            *topics = names.iter().map(ToString::to_string).collect();
+            // No topic can have another name, and the coordinator would refuse it.
+            *topics =
+                names.iter().filter(|name| TopicName::new(name).is_ok()).map(ToString::to_string).collect();
         }
         for (known, sent) in [
             (pattern, &request.subscribed_topic_regex),
@@ -71,10 +70,40 @@ impl LastMember {
     }
 }
 
+/// Why Kafka refuses a request before it looks at the group, if so.
+fn invalid(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
+    let is_blank = |text: &StrBytes| text.trim().is_empty();
+    let (joins, leaves_for_a_while) = (MemberEpoch::JOIN.0, MemberEpoch::LEAVE_FOR_NOW.0);
+    match request.member_epoch {
+        epoch if is_blank(&request.member_id) && (version > 0 || epoch != joins) => {
+            Some("the member's id is empty")
+        }
+        _ if [&request.instance_id, &request.rack_id].into_iter().flatten().any(is_blank) => {
+            Some("the instance id or the rack is empty")
+        }
+        epoch if epoch == leaves_for_a_while && request.instance_id.is_none() => {
+            Some("this epoch needs an instance id")
+        }
+        epoch if epoch != joins => None,
+        _ if request.rebalance_timeout_ms == -1 => Some("the first request needs a rebalance timeout"),
+        _ if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) => {
+            Some("the first request needs an empty list of partitions")
+        }
+        _ => None,
+    }
+}
+
 pub(crate) async fn consumer_heartbeat(
     call: &Call,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
+    let may_join = call.operations.may(Operation::Read, Resource::group(&request.group_id));
+    if let Some(reason) = invalid(&request, call.header.version).filter(|_| may_join) {
+        return message!(ConsumerGroupHeartbeatResponse {
+            error_code: codes::INVALID_REQUEST,
+            error_message: Some(reason.into())
+        });
+    }
     let joins = request.member_epoch == MemberEpoch::JOIN.0;
     // In version 0 the server chooses the id.
     let member_id = if joins && request.member_id.is_empty() {
@@ -90,7 +119,6 @@ pub(crate) async fn consumer_heartbeat(
             ..Default::default()
         })),
     });
-    let may_join = call.operations.may(Operation::Read, Resource::group(&request.group_id));
     let answer = call.operations.heartbeat(v1::HeartbeatRequest {
         group_id: request.group_id.into_string(),
         member_id: member_id.clone(),
@@ -137,7 +165,7 @@ fn code(error: &ApiError, joins: bool, may_join: bool) -> i16 {
         (E::PermissionDenied, _) if may_join => codes::TOPIC_AUTHORIZATION_FAILED,
         (E::UnreleasedInstance, _) => codes::UNRELEASED_INSTANCE_ID,
         (E::FencedInstance, _) if joins => codes::UNRELEASED_INSTANCE_ID,
-        // The group has members with the classic protocol.
+        // The group has classic members that cannot be in one group with this one.
         (E::GroupNotEmpty, _) => codes::GROUP_ID_NOT_FOUND,
         (E::InvalidRequest, "subscription.assignor") => codes::UNSUPPORTED_ASSIGNOR,
         (E::InvalidRequest, "subscription.pattern") => codes::INVALID_REGULAR_EXPRESSION,

@@ -1,6 +1,6 @@
 //! Groups for administrators: ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
 
-use super::consumer::{NO_TOPIC, uuid};
+use super::consumer::uuid;
 use crate::access::authorized_operations;
 use crate::cluster::{OwnShare, text};
 use crate::codes;
@@ -23,6 +23,7 @@ use std::collections::HashSet;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::Resource;
 use thalweg_core::group::classic::CONSUMER_PROTOCOL_TYPE;
+use thalweg_core::group::state::NO_TOPIC;
 use thalweg_proto::{ApiError, v1};
 
 /// How many groups of one request are handled at the same time.
@@ -84,7 +85,7 @@ pub(crate) async fn list(call: &Call, request: ListGroupsRequest) -> ListGroupsR
     message!(ListGroupsResponse { groups: groups.collect() })
 }
 
-async fn description(call: &Call, group: &str) -> Result<v1::GroupDescription, ApiError> {
+pub(super) async fn description(call: &Call, group: &str) -> Result<v1::GroupDescription, ApiError> {
     let mut answer = call
         .operations
         .describe_groups(v1::DescribeGroupsRequest { group_ids: vec![group.to_owned()] })
@@ -102,7 +103,16 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
             let is_hidden = |member: &v1::GroupMember| {
                 group.protocol_type == CONSUMER_PROTOCOL_TYPE && member.classic_metadata.is_empty()
             };
-            let member = |member| classic_member(member, group.protocol_type.is_empty() || is_hidden(member));
+            // During a round, the members have not agreed on a protocol.
+            let has_protocol = group.protocol_type.is_empty() || group.state() == v1::GroupState::Stable;
+            let member = |member: &v1::GroupMember| {
+                let bytes = match group.protocol_type.is_empty() || is_hidden(member) {
+                    _ if !has_protocol => Default::default(),
+                    true => as_consumer(member).unwrap_or_default(),
+                    false => (member.classic_metadata.clone(), member.classic_assignment.clone()),
+                };
+                classic_member(member, bytes)
+            };
             message!(DescribedGroup {
                 authorized_operations: authorized_operations(
                     call,
@@ -112,7 +122,8 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
                 group_id,
                 group_state: state_name(group.state(), true),
                 protocol_type: protocol_type(&group.protocol_type),
-                protocol_data: if group.members.is_empty() { "" } else { &group.assignor }.into(),
+                protocol_data: if group.members.is_empty() || !has_protocol { "" } else { &group.assignor }
+                    .into(),
                 members: group.members.iter().map(member).collect(),
             })
         }
@@ -129,11 +140,10 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
     message!(DescribeGroupsResponse { groups: groups.await })
 }
 
-/// `needs_encoding`: the description lacks the bytes of the classic protocol.
-fn classic_member(member: &v1::GroupMember, needs_encoding: bool) -> DescribedGroupMember {
-    let sent = || (member.classic_metadata.clone(), member.classic_assignment.clone());
-    let (member_metadata, member_assignment) =
-        if needs_encoding { as_consumer(member).unwrap_or_default() } else { sent() };
+fn classic_member(
+    member: &v1::GroupMember,
+    (member_metadata, member_assignment): (Bytes, Bytes),
+) -> DescribedGroupMember {
     message!(DescribedGroupMember {
         member_id: member.member_id.as_str().into(),
         group_instance_id: text(&member.instance_id),
@@ -209,7 +219,6 @@ pub(crate) async fn describe_consumers(
 }
 
 fn consumer(member: &v1::GroupMember) -> consumers::Member {
-    const USES_CONSUMER_PROTOCOL: i8 = 1;
     let assignment = |topics: &[v1::TopicPartitions]| {
         let topics = topics.iter().map(|topic| {
             message!(consumers::TopicPartitions {
@@ -220,6 +229,7 @@ fn consumer(member: &v1::GroupMember) -> consumers::Member {
         });
         message!(consumers::Assignment { topic_partitions: topics.collect() })
     };
+    let pattern = member.subscription.as_ref().map(|wanted| &*wanted.pattern);
     message!(consumers::Member {
         member_id: member.member_id.as_str().into(),
         instance_id: text(&member.instance_id),
@@ -228,14 +238,13 @@ fn consumer(member: &v1::GroupMember) -> consumers::Member {
         client_id: member.client_id.as_str().into(),
         client_host: host(member),
         subscribed_topic_names: topic_names(member),
-        subscribed_topic_regex: member
-            .subscription
-            .as_ref()
-            .filter(|wanted| wanted.pattern != NO_TOPIC)
-            .and_then(|wanted| text(&wanted.pattern)),
+        subscribed_topic_regex: Some(
+            pattern.filter(|pattern| *pattern != NO_TOPIC).unwrap_or_default().into()
+        ),
         assignment: assignment(&member.assigned),
         target_assignment: assignment(&member.target),
-        member_type: USES_CONSUMER_PROTOCOL,
+        // 0 stands for the classic protocol.
+        member_type: member.classic_metadata.is_empty().into(),
     })
 }
 

@@ -22,7 +22,6 @@ use std::fmt;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::ScramMechanism;
-use thalweg_core::stored_read::Piece;
 use thalweg_proto::ApiError;
 
 const PLAIN: &str = "PLAIN";
@@ -193,7 +192,7 @@ impl Sasl {
             self.step(token, authenticator).await.map_err(|error| ProtocolError::Login(error.message))?;
         let len = u32::try_from(answer.len()).expect("the answer is not much longer than the request");
         let frame = [&len.to_be_bytes(), &answer[..]].concat();
-        Ok(Greeted { response: vec![Piece::Memory(frame.into())], refusal: None })
+        Ok(Greeted { response: vec![frame.into()], refusal: None })
     }
 
     /// Handles a client's message. Returns the server's, and after the last one the lifetime of the credential.

@@ -1,26 +1,38 @@
-//! Settings: DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
+//! Settings: DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
 
-use super::invalid_config;
+use super::{check_name, invalid_config, repeated};
+use crate::cluster::look_up;
 use crate::codes;
 use crate::session::Call;
 use kafka_wire::describe_configs_request::DescribeConfigsResource;
 use kafka_wire::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use kafka_wire::incremental_alter_configs_request::AlterableConfig;
+use kafka_wire::list_config_resources_response::ConfigResource;
 use kafka_wire::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_response,
-    incremental_alter_configs_response,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, ListConfigResourcesRequest,
+    ListConfigResourcesResponse, alter_configs_response, incremental_alter_configs_response,
 };
-use std::collections::{BTreeMap, HashSet};
+use kafka_wire_core::StrBytes;
+use std::collections::HashSet;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::{ConfigKey, Kind};
+use thalweg_core::config::{CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, Overrides, WITHOUT_EFFECT, normalize};
+use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
 use thalweg_proto::{ApiError, v1};
 
 // The kinds of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
+
+// The operations on a setting.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
@@ -35,67 +47,72 @@ const LONG: i8 = 5;
 const DOUBLE: i8 = 6;
 const LIST: i8 = 7;
 
-/// Kafka's settings of topics that Thalweg lacks, with their defaults. Tools copy whole sets of settings, so
-/// these values are accepted. They ask for what Thalweg does anyway.
-const KAFKA_DEFAULTS: [(&str, &str); 18] = [
-    ("compression.gzip.level", "-1"),
-    ("compression.lz4.level", "9"),
-    ("compression.zstd.level", "3"),
-    ("errors.deadletterqueue.group.enable", "false"),
-    ("follower.replication.throttled.replicas", ""),
-    ("leader.replication.throttled.replicas", ""),
-    ("local.retention.bytes", "-2"),
-    ("local.retention.ms", "-2"),
-    ("max.decompressed.message.bytes", "2147483639"),
-    ("message.downconversion.enable", "true"),
-    ("message.format.version", "3.0-IV1"),
-    ("message.timestamp.difference.max.ms", "9223372036854775807"),
-    ("preallocate", "false"),
-    ("remote.copy.lag.bytes", "-1"),
-    ("remote.copy.lag.ms", "0"),
-    ("remote.log.copy.disable", "false"),
-    ("remote.log.delete.on.disable", "false"),
-    ("remote.storage.enable", "false"),
-];
-
-/// Kafka's default, if only Kafka has this setting.
-fn kafka_default(key: &str) -> Option<&'static str> {
-    let found = KAFKA_DEFAULTS.iter().find(|(name, _)| *name == key);
-    found.filter(|_| ConfigKey::find(key).is_none()).map(|(_, default)| *default)
+/// What converts the errors about a kind of resource.
+fn code_of(kind: i8) -> fn(&ApiError) -> i16 {
+    match kind {
+        TOPIC => codes::of_topic,
+        GROUP => codes::of_group,
+        _ => codes::of_cluster,
+    }
 }
 
-/// The settings to store, from the keys and values of a request.
+/// The settings to store, from the keys and values of a request. Of two values for a key, the last one counts.
 pub(super) fn to_set<'a>(
+    call: &Call,
     given: impl Iterator<Item = (&'a str, Option<&'a str>)>,
-) -> Result<BTreeMap<String, String>, ApiError> {
-    let mut set = BTreeMap::new();
-    for (key, value) in given {
-        let value = value.ok_or_else(|| invalid_config(format!("{key} has no value")))?;
-        match kafka_default(key) {
-            Some(default) if value.eq_ignore_ascii_case(default) => {}
-            Some(default) => return Err(invalid_config(format!("only {default:?} is supported for {key}"))),
-            None if set.insert(key.to_owned(), value.to_owned()).is_none() => {}
-            None => return Err(ApiError::invalid("configs", format!("{key} is named twice"))),
+) -> Result<Overrides, ApiError> {
+    let given = given.map(|(key, value)| {
+        Ok((key.to_owned(), value.ok_or_else(|| invalid_config(format!("{key} has no value")))?.to_owned()))
+    });
+    let mut set = given.collect::<Result<Overrides, ApiError>>()?;
+    if call.operations.feature_level() < KAFKA_VALUES_LEVEL {
+        // These keys cannot be stored yet. Their defaults ask for what Thalweg does anyway.
+        for key in WITHOUT_EFFECT {
+            if set
+                .get(key.name)
+                .is_some_and(|value| normalize(key.name, value).is_ok_and(|value| value == key.default))
+            {
+                set.remove(key.name);
+            }
         }
     }
     Ok(set)
 }
 
-/// Where the value of a topic's setting comes from.
-pub(super) fn source(is_set_on_topic: bool) -> i8 {
-    if is_set_on_topic { FROM_TOPIC } else { FROM_DEFAULT }
-}
-
-async fn of_topic(call: &Call, topic: &str) -> Result<Vec<v1::ConfigEntry>, ApiError> {
-    if topic.is_empty() {
-        // The operation would answer with the defaults.
-        return Err(ApiError::invalid("resource_name", "name the topic"));
-    }
-    Ok(call
+/// The settings that are set on a topic.
+async fn of_topic(call: &Call, topic: &str) -> Result<Overrides, ApiError> {
+    // For the empty name, the operation would answer with the defaults.
+    check_name(topic)?;
+    let all = call
         .operations
         .describe_configs(v1::DescribeConfigsRequest { topic: topic.to_owned() })
         .await?
-        .configs)
+        .configs;
+    Ok(all.into_iter().filter(|entry| entry.is_overridden).map(|entry| (entry.name, entry.value)).collect())
+}
+
+/// All settings of a topic on which these are set.
+pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
+    let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT);
+    let keys = keys.filter(|key| set.contains_key(key.name) || !OF_KAFKA_3.contains(&key.name));
+    Vec::from_iter(keys.map(|key| {
+        let config_type = match key.kind {
+            Kind::Int { max, .. } if i32::try_from(max).is_ok() => INT,
+            Kind::Int { .. } => LONG,
+            Kind::Ratio => DOUBLE,
+            Kind::Bool | Kind::False => BOOLEAN,
+            Kind::CleanupPolicy | Kind::Replicas => LIST,
+            Kind::Choice(_) | Kind::Version => STRING,
+        };
+        let value = set.get(key.name);
+        message!(DescribeConfigsResourceResult {
+            name: key.name.into(),
+            value: Some(value.map_or(key.default, String::as_str).into()),
+            config_source: if value.is_some() { FROM_TOPIC } else { FROM_DEFAULT },
+            config_type,
+            documentation: Some(key.doc.into()),
+        })
+    }))
 }
 
 pub(crate) async fn describe_configs(
@@ -111,21 +128,25 @@ pub(crate) async fn describe_configs(
         .filter(|one| seen.insert((one.resource_type, one.resource_name.to_string())));
     for DescribeConfigsResource { resource_type, resource_name, configuration_keys, .. } in distinct {
         let found = match resource_type {
-            TOPIC => of_topic(call, &resource_name)
-                .await
-                .map(|entries| entries.into_iter().map(topic_setting).collect()),
+            TOPIC => of_topic(call, &resource_name).await.map(|set| described(&set)),
             // The empty name stands for settings that were changed for all brokers at run time.
             BROKER if resource_name.is_empty() => {
                 call.operations.check(Operation::DescribeConfigs, Resource::CLUSTER).map(|()| Vec::new())
             }
+            BROKER if resource_name.parse() != Ok(call.settings.me.get()) => {
+                Err(ApiError::invalid("resource_name", "ask each broker for its own settings"))
+            }
+            GROUP => call
+                .operations
+                .check(Operation::Describe, Resource::group(&resource_name))
+                .map(|()| Vec::new()),
             BROKER => match &of_this_broker {
                 Some(known) => Result::clone(known),
                 None => of_this_broker.insert(of_broker(call).await).clone(),
             },
             _ => Err(ApiError::invalid("resource_type", "only topics and brokers have settings")),
         };
-        let (error_code, error_message) =
-            codes::of(&found, if resource_type == TOPIC { codes::of_topic } else { codes::of_cluster });
+        let (error_code, error_message) = codes::of(&found, code_of(resource_type));
         let mut configs: Vec<DescribeConfigsResourceResult> = found.unwrap_or_default();
         if let Some(keys) = configuration_keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
@@ -149,24 +170,6 @@ pub(crate) async fn describe_configs(
     message!(DescribeConfigsResponse { results })
 }
 
-fn topic_setting(entry: v1::ConfigEntry) -> DescribeConfigsResourceResult {
-    let config_type = match ConfigKey::find(&entry.name).map(|key| &key.kind) {
-        Some(Kind::Int { max, .. }) if i32::try_from(*max).is_ok() => INT,
-        Some(Kind::Int { .. }) => LONG,
-        Some(Kind::Ratio) => DOUBLE,
-        Some(Kind::Bool) => BOOLEAN,
-        Some(Kind::CleanupPolicy) => LIST,
-        Some(Kind::Choice(_)) | None => STRING,
-    };
-    message!(DescribeConfigsResourceResult {
-        name: entry.name.into(),
-        value: Some(entry.value.into()),
-        config_source: source(entry.is_overridden),
-        config_type,
-        documentation: Some(entry.documentation.into()),
-    })
-}
-
 /// The settings of a broker by which tools decide what they do.
 async fn of_broker(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let default = |key: &str| ConfigKey::find(key).map_or("", |key| key.default).to_owned();
@@ -174,7 +177,7 @@ async fn of_broker(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, Ap
         ("auto.create.topics.enable", BOOLEAN, call.settings.auto_create_topics.to_string()),
         ("broker.id", INT, call.settings.me.to_string()),
         ("delete.topic.enable", BOOLEAN, true.to_string()),
-        ("inter.broker.protocol.version", STRING, "3.8".to_owned()),
+        ("inter.broker.protocol.version", STRING, "4.0".to_owned()),
         ("log.cleanup.policy", LIST, default("cleanup.policy")),
         ("log.retention.ms", LONG, default("retention.ms")),
         ("message.max.bytes", INT, default("max.message.bytes")),
@@ -197,21 +200,65 @@ async fn of_broker(call: &Call) -> Result<Vec<DescribeConfigsResourceResult>, Ap
 }
 
 /// The changes of a topic's settings: the values to set, and the keys to reset.
-type Changes = (BTreeMap<String, String>, Vec<String>);
+type Changes = (Overrides, Vec<String>);
 
-/// Changes the settings of a resource. `changes` gets the present ones.
-async fn alter(
+/// A resource whose settings a request changes.
+struct Altered<'a> {
+    /// Its kind and its name.
+    id: (i8, &'a str),
+    /// The operation, the key and the value of each change.
+    changes: Vec<(i8, &'a str, Option<&'a str>)>,
+}
+
+/// Changes the settings of resources. With `resets_others`, the keys that are not named go back to their defaults.
+/// Returns the code and the text for each resource.
+async fn alter_all(
     call: &Call,
-    (resource_type, topic): (i8, &str),
+    all: Vec<Altered<'_>>,
+    resets_others: bool,
     validate_only: bool,
-    changes: impl FnOnce(&[v1::ConfigEntry]) -> Result<Changes, ApiError>,
-) -> Result<(), ApiError> {
-    if resource_type != TOPIC {
-        let message = "only the settings of topics can be changed; a broker has its settings from its flags";
-        return Err(ApiError::invalid("resource_type", message));
+) -> Vec<(i16, Option<StrBytes>)> {
+    let twice = repeated(all.iter().map(|resource| resource.id));
+    let mut outcomes = Vec::new();
+    for resource in &all {
+        let invalid = |message: &str| Err(ApiError::invalid("resources", message));
+        let changes = || resource.changes.iter();
+        let outcome = match resource.id {
+            id if twice.contains(&id) => invalid("the request names the resource twice"),
+            _ if !repeated(changes().map(|(_, key, _)| *key)).is_empty() => {
+                invalid("the request names a key twice")
+            }
+            _ if changes().any(|(operation, _, value)| *operation != DELETE && value.is_none()) => {
+                invalid("a key has no value")
+            }
+            (TOPIC, _) => alter_topic(call, resource, resets_others, validate_only).await,
+            // A broker has no such settings. kafka-reassign-partitions removes some after each move.
+            (BROKER, _) if changes().all(|(operation, ..)| *operation == DELETE) => {
+                call.operations.check(Operation::AlterConfigs, Resource::CLUSTER)
+            }
+            _ => invalid(
+                "only the settings of topics can be changed; a broker has its settings from its flags",
+            ),
+        };
+        outcomes.push(codes::of(&outcome, code_of(resource.id.0)));
     }
+    outcomes
+}
+
+async fn alter_topic(
+    call: &Call,
+    resource: &Altered<'_>,
+    resets_others: bool,
+    validate_only: bool,
+) -> Result<(), ApiError> {
+    let topic = resource.id.1;
     call.check_topic(Operation::AlterConfigs, topic)?;
-    let (set, unset) = changes(&of_topic(call, topic).await?)?;
+    let present = of_topic(call, topic).await?;
+    let (set, mut unset) = changes(&resource.changes, &present)?;
+    let set = to_set(call, set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
+    if resets_others {
+        unset = present.into_keys().filter(|key| !set.contains_key(key)).collect();
+    }
     if set.is_empty() && unset.is_empty() {
         return Ok(());
     }
@@ -224,28 +271,46 @@ async fn alter(
     call.operations.alter_configs(request).await.map(drop)
 }
 
+fn changes(wanted: &[(i8, &str, Option<&str>)], present: &Overrides) -> Result<Changes, ApiError> {
+    let (mut set, mut unset) = Changes::default();
+    for &(operation, key, given) in wanted {
+        let (known, given) = (ConfigKey::find(key), given.unwrap_or_default());
+        match (operation, known.filter(|key| matches!(key.kind, Kind::CleanupPolicy | Kind::Replicas))) {
+            (SET, _) => drop(set.insert(key.to_owned(), given.to_owned())),
+            (DELETE, _) => unset.extend(known.map(|key| key.name.to_owned())),
+            (APPEND | SUBTRACT, Some(list)) => {
+                let given = Vec::from_iter(given.split(',').map(str::trim));
+                let before = present.get(key).map_or(list.default, String::as_str).split(',');
+                let kept = before.filter(|item| !item.is_empty() && !given.contains(item));
+                let items = kept.chain(given.iter().copied().filter(|_| operation == APPEND));
+                set.insert(key.to_owned(), Vec::from_iter(items).join(","));
+            }
+            (APPEND | SUBTRACT, None) => return Err(invalid_config(format!("{key} is not a list"))),
+            (other, _) => {
+                return Err(ApiError::invalid("config_operation", format!("{other} is not an operation")));
+            }
+        }
+    }
+    Ok((set, unset))
+}
+
 /// AlterConfigs: the keys that the request does not name go back to their defaults.
 pub(crate) async fn replace_configs(call: &Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let mut responses = Vec::new();
-    for resource in request.resources {
-        let changes = |present: &[v1::ConfigEntry]| {
-            let set = to_set(resource.configs.iter().map(|config| (&*config.name, config.value.as_deref())))?;
-            let others = present.iter().filter(|entry| entry.is_overridden && !set.contains_key(&entry.name));
-            let unset = others.map(|entry| entry.name.clone()).collect();
-            Ok((set, unset))
-        };
-        let outcome =
-            alter(call, (resource.resource_type, &resource.resource_name), request.validate_only, changes)
-                .await;
-        let (error_code, error_message) = codes::of(&outcome, codes::of_topic);
-        responses.push(message!(alter_configs_response::AlterConfigsResourceResponse {
-            error_code,
-            error_message,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name,
-        }));
-    }
-    message!(AlterConfigsResponse { responses })
+    let all = request.resources.iter().map(|resource| Altered {
+        id: (resource.resource_type, &resource.resource_name),
+        changes: resource.configs.iter().map(|one| (SET, &*one.name, one.value.as_deref())).collect(),
+    });
+    let outcomes = alter_all(call, all.collect(), true, request.validate_only).await;
+    let responses =
+        request.resources.into_iter().zip(outcomes).map(|(resource, (error_code, error_message))| {
+            message!(alter_configs_response::AlterConfigsResourceResponse {
+                error_code,
+                error_message,
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name,
+            })
+        });
+    message!(AlterConfigsResponse { responses: responses.collect() })
 }
 
 /// IncrementalAlterConfigs: only the named keys change.
@@ -253,63 +318,50 @@ pub(crate) async fn alter_configs(
     call: &Call,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let mut responses = Vec::new();
-    for resource in request.resources {
-        let changes = |present: &[v1::ConfigEntry]| incremental_changes(&resource.configs, present);
-        let outcome =
-            alter(call, (resource.resource_type, &resource.resource_name), request.validate_only, changes)
-                .await;
-        let (error_code, error_message) = codes::of(&outcome, codes::of_topic);
-        responses.push(message!(incremental_alter_configs_response::AlterConfigsResourceResponse {
-            error_code,
-            error_message,
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name,
-        }));
-    }
-    message!(IncrementalAlterConfigsResponse { responses })
+    let all = request.resources.iter().map(|resource| Altered {
+        id: (resource.resource_type, &resource.resource_name),
+        changes: resource
+            .configs
+            .iter()
+            .map(|one| (one.config_operation, &*one.name, one.value.as_deref()))
+            .collect(),
+    });
+    let outcomes = alter_all(call, all.collect(), false, request.validate_only).await;
+    let responses =
+        request.resources.into_iter().zip(outcomes).map(|(resource, (error_code, error_message))| {
+            message!(incremental_alter_configs_response::AlterConfigsResourceResponse {
+                error_code,
+                error_message,
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name,
+            })
+        });
+    message!(IncrementalAlterConfigsResponse { responses: responses.collect() })
 }
 
-fn incremental_changes(wanted: &[AlterableConfig], present: &[v1::ConfigEntry]) -> Result<Changes, ApiError> {
-    const SET: i8 = 0;
-    const DELETE: i8 = 1;
-    const APPEND: i8 = 2;
-    const SUBTRACT: i8 = 3;
-    let (mut values, mut unset) = (Vec::new(), Vec::new());
-    for config in wanted {
-        let (key, given) = (&*config.name, config.value.as_deref());
-        let is_list = ConfigKey::find(key).is_some_and(|key| matches!(key.kind, Kind::CleanupPolicy));
-        match config.config_operation {
-            SET => values.push((key, given.map(str::to_owned))),
-            DELETE if kafka_default(key).is_some() => {}
-            DELETE => unset.push(key.to_owned()),
-            operation @ (APPEND | SUBTRACT) if is_list => {
-                let given = Vec::from_iter(given.unwrap_or_default().split(',').map(str::trim));
-                let before =
-                    present.iter().filter(|entry| entry.name == key).flat_map(|entry| entry.value.split(','));
-                let mut list = Vec::from_iter(before.filter(|item| !given.contains(item)));
-                if operation == APPEND {
-                    list.extend(given);
-                }
-                values.push((key, Some(list.join(","))));
-            }
-            APPEND | SUBTRACT => return Err(invalid_config(format!("{key} is not a list"))),
-            other => {
-                return Err(ApiError::invalid("config_operation", format!("{other} is not an operation")));
-            }
-        }
+/// ListConfigResources. Only topics and brokers have settings.
+pub(crate) async fn list_config_resources(
+    call: &Call,
+    request: ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    let refused = |error_code| message!(ListConfigResourcesResponse { error_code });
+    if let Err(error) = call.operations.check(Operation::DescribeConfigs, Resource::CLUSTER) {
+        return refused(codes::of_cluster(&error));
     }
-    Ok((to_set(values.iter().map(|(key, value)| (*key, value.as_deref())))?, unset))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_setting_that_only_kafka_has_is_accepted_only_with_its_default() {
-        let set = |value| to_set([("remote.storage.enable", Some(value))].into_iter());
-        assert!(set("FALSE").unwrap().is_empty());
-        assert!(set("true").unwrap_err().to_string().contains("only \"false\" is supported"));
+    let kinds = &request.resource_types;
+    if kinds.iter().any(|kind| ![TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP].contains(kind)) {
+        return refused(codes::UNSUPPORTED_VERSION);
     }
+    let found = match look_up(call, None).await {
+        Ok(found) => found,
+        Err(error) => return refused(codes::of_cluster(&error)),
+    };
+    let topics = found.topics.into_iter().filter_map(|one| Some((TOPIC, one.topic?.name)));
+    let all = topics.chain(found.brokers.iter().map(|broker| (BROKER, broker.id.to_string())));
+    // Version 0 asks only for the settings of clients' metrics.
+    let wanted =
+        all.filter(|(kind, _)| call.header.version > 0 && (kinds.is_empty() || kinds.contains(kind)));
+    let resources = wanted
+        .map(|(resource_type, name)| message!(ConfigResource { resource_type, resource_name: name.into() }));
+    message!(ListConfigResourcesResponse { config_resources: resources.collect() })
 }

@@ -2,10 +2,11 @@
 
 mod configs;
 
-pub(crate) use configs::{alter_configs, describe_configs, replace_configs};
+pub(crate) use configs::{alter_configs, describe_configs, list_config_resources, replace_configs};
 
 use crate::cluster::{MAX_TOPICS, look_up, topic_id};
 use crate::codes;
+use crate::names::name_of;
 use crate::session::Call;
 use kafka_wire::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_wire::create_topics_request::CreatableTopic;
@@ -15,11 +16,12 @@ use kafka_wire::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse,
 };
-use kafka_wire_core::Uuid;
-use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
-use thalweg_core::config::CATALOGUE;
+use kafka_wire_core::{StrBytes, Uuid};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::Hash;
+use thalweg_core::access::{Operation, Resource};
+use thalweg_core::config::{Overrides, normalize};
+use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::{ApiError, v1};
 
 /// Creates topics. Returns the result of each by its name.
@@ -29,8 +31,14 @@ pub(crate) async fn create_all(
     validate_only: bool,
 ) -> BTreeMap<String, Result<v1::CreateTopicResult, ApiError>> {
     let mut results = BTreeMap::new();
+    let set_aside = call.operations.set_aside_topics().await;
     topics.retain(|topic| {
-        let allowed = call.check_topic(Operation::Create, &topic.name);
+        // Many programs create their topics at each start. An empty topic would take the place of the old one.
+        let message = "the topic is set aside; restore it or delete it with: thalweg cluster set-aside";
+        let is_free = !set_aside.contains_key(&topic.name);
+        let allowed = call.check_topic(Operation::Create, &topic.name).and_then(|()| {
+            is_free.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::TopicAlreadyExists, message))
+        });
         allowed.map_err(|error| results.insert(topic.name.clone(), Err(error))).is_ok()
     });
     for some in topics.chunks(MAX_TOPICS) {
@@ -62,22 +70,38 @@ pub(crate) async fn create(call: &Call, request: CreateTopicsRequest) -> CreateT
     }
     let valid = wanted.values().flatten().cloned().collect();
     let mut results = create_all(call, valid, request.validate_only).await;
-    results.extend(wanted.into_iter().filter_map(|(name, topic)| Some((name, Err(topic.err()?)))));
-    message!(CreateTopicsResponse { topics: results.into_iter().map(created).collect() })
+    let topics = wanted.into_iter().filter_map(|(name, topic)| {
+        let result = match topic {
+            Ok(topic) => results.remove(&name)?.map(|result| created(call, &topic, result)),
+            Err(error) => Err(error),
+        };
+        let (error_code, error_message) = codes::of(&result, codes::of_topic);
+        let mut result = result.unwrap_or_default();
+        (result.name, result.error_code, result.error_message) = (name.into(), error_code, error_message);
+        Some(result)
+    });
+    message!(CreateTopicsResponse { topics: topics.collect() })
 }
 
 fn new_topic(call: &Call, topic: &CreatableTopic) -> Result<v1::NewTopic, ApiError> {
+    check_name(&topic.name)?;
     let mut assignments = topic.assignments.clone();
     assignments.sort_by_key(|assignment| assignment.partition_index);
     if !assignments.iter().zip(0..).all(|(assignment, index)| assignment.partition_index == index) {
         return Err(ApiError::invalid("assignments", "number the partitions from 0, without gaps"));
+    }
+    if !assignments.is_empty() && (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+        return Err(ApiError::invalid(
+            "topics",
+            "give either the replicas, or the numbers of partitions and replicas",
+        ));
     }
     let settings = topic.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
     Ok(v1::NewTopic {
         name: topic.name.to_string(),
         partitions: Some(topic.num_partitions).filter(|count| *count != -1),
         replication_factor: Some(topic.replication_factor.into()).filter(|count| *count != -1),
-        configs: configs::to_set(settings)?.into_iter().collect(),
+        configs: configs::to_set(call, settings)?.into_iter().collect(),
         assignments: assignments
             .into_iter()
             .map(|one| v1::ReplicaAssignment { broker_ids: one.broker_ids })
@@ -87,53 +111,65 @@ fn new_topic(call: &Call, topic: &CreatableTopic) -> Result<v1::NewTopic, ApiErr
     })
 }
 
-fn created((name, result): (String, Result<v1::CreateTopicResult, ApiError>)) -> CreatableTopicResult {
-    let (error_code, error_message) = codes::of(&result, codes::of_topic);
-    let Ok(v1::CreateTopicResult { topic, partition_count, replication_factor, .. }) = result else {
-        return message!(CreatableTopicResult { name: name.into(), error_code, error_message });
-    };
-    // A topic that is only validated has no id and no settings.
-    let (exists, topic) = (topic.is_some(), topic.unwrap_or_default());
-    let configs = CATALOGUE.iter().filter(|_| exists).map(|key| {
-        let set = topic.configs.get(key.name);
-        let value = Some(set.map_or(key.default, String::as_str).into());
-        message!(CreatableTopicConfigs {
-            name: key.name.into(),
-            value,
-            config_source: configs::source(set.is_some())
-        })
+/// Describes a topic that was created, or only validated.
+fn created(call: &Call, wanted: &v1::NewTopic, result: v1::CreateTopicResult) -> CreatableTopicResult {
+    let set =
+        wanted.configs.iter().filter_map(|(key, value)| Some((key.clone(), normalize(key, value).ok()?)));
+    let configs = configs::described(&Overrides::from_iter(set)).into_iter().map(|one| {
+        message!(CreatableTopicConfigs { name: one.name, value: one.value, config_source: one.config_source })
     });
+    let unused_id = || Uuid::from_bytes(call.operations.random().to_be_bytes());
     message!(CreatableTopicResult {
-        name: name.into(),
-        topic_id: topic_id(&topic),
-        error_message,
-        num_partitions: partition_count,
-        replication_factor: i16::try_from(replication_factor).unwrap_or(-1),
+        topic_id: result.topic.as_ref().map_or_else(unused_id, topic_id),
+        num_partitions: result.partition_count,
+        replication_factor: i16::try_from(result.replication_factor).unwrap_or(-1),
         configs: Some(configs.collect()),
     })
 }
 
+/// The values that occur more than once.
+pub(crate) fn repeated<T: Eq + Hash + Copy>(values: impl Iterator<Item = T>) -> HashSet<T> {
+    let mut seen = HashSet::new();
+    values.filter(|value| !seen.insert(*value)).collect()
+}
+
 pub(crate) async fn delete(call: &Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    // The id of each topic, if the request names it by that.
-    let mut wanted: BTreeMap<String, Uuid> = BTreeMap::new();
-    let mut responses = Vec::new();
-    let has_ids = request.topics.iter().any(|topic| topic.name.is_none());
-    let all = if has_ids { look_up(call, None).await.unwrap_or_default().topics } else { Vec::new() };
-    let names = BTreeMap::from_iter(
-        all.iter().flat_map(|one| &one.topic).map(|topic| (topic_id(topic).to_bytes(), &topic.name)),
-    );
-    wanted.extend(request.topic_names.iter().map(|name| (name.to_string(), Uuid::ZERO)));
-    for topic in request.topics {
-        let by_id = || names.get(topic.topic_id.as_bytes()).map(|name| (*name).clone());
-        match topic.name.as_ref().map(ToString::to_string).or_else(by_id) {
-            Some(name) => drop(wanted.insert(name, topic.topic_id)),
-            None => responses.push(message!(DeletableTopicResult {
-                name: None,
-                topic_id: topic.topic_id,
-                error_code: codes::UNKNOWN_TOPIC_ID
-            })),
+    let by_name = request.topic_names.into_iter().map(|name| (Some(name), Uuid::ZERO));
+    let (mut named, mut responses) = (Vec::new(), Vec::new());
+    let mut refuse = |name: Option<StrBytes>, topic_id, error_code, message: &str| {
+        responses.push(message!(DeletableTopicResult {
+            name,
+            topic_id,
+            error_code,
+            error_message: Some(message.into())
+        }));
+    };
+    for (name, id) in by_name.chain(request.topics.into_iter().map(|topic| (topic.name, topic.topic_id))) {
+        match name {
+            Some(name) if id.is_zero() => named.push((name.into_string(), id)),
+            None if !id.is_zero() => match name_of(&*call.operations, id).await {
+                name if name.is_empty() => refuse(None, id, codes::UNKNOWN_TOPIC_ID, "no topic has this id"),
+                name if call.operations.may(Operation::Describe, Resource::topic(&name)) => {
+                    named.push((name.into_string(), id))
+                }
+                _ => refuse(
+                    None,
+                    id,
+                    codes::TOPIC_AUTHORIZATION_FAILED,
+                    "the caller has no right for this topic",
+                ),
+            },
+            name => refuse(name, id, codes::INVALID_REQUEST, "give either a name or an id"),
         }
     }
+    let twice = repeated(named.iter().map(|(name, _)| name));
+    let mut wanted: BTreeMap<String, Uuid> = named.iter().cloned().collect();
+    for (name, id) in twice.into_iter().filter_map(|name| wanted.remove_entry(name)) {
+        refuse(Some(name.into()), id, codes::INVALID_REQUEST, "the request names the topic twice");
+    }
+    let existing =
+        look_up(call, Some(&Vec::from_iter(wanted.keys().cloned()))).await.unwrap_or_default().topics;
+    wanted.extend(existing.into_iter().filter_map(|one| Some((one.name, topic_id(&one.topic?)))));
     let (mut allowed, mut results) = (Vec::new(), Vec::new());
     for name in wanted.keys() {
         match call.check_topic(Operation::Delete, name) {
@@ -164,9 +200,21 @@ pub(crate) async fn add_partitions(
     call: &Call,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let mut results = Vec::new();
-    for topic in request.topics {
-        let assignments = topic.assignments.into_iter().flatten();
+    let twice = repeated(request.topics.iter().map(|topic| &*topic.name));
+    let mut results = Vec::from_iter(twice.iter().map(|name| {
+        let error_message = Some("the request names the topic twice".into());
+        message!(CreatePartitionsTopicResult {
+            name: (*name).into(),
+            error_code: codes::INVALID_REQUEST,
+            error_message
+        })
+    }));
+    for topic in request.topics.iter().filter(|topic| !twice.contains(&*topic.name)).cloned() {
+        // One partition without replicas is refused, where the operation would take an empty list for no list.
+        let assignments = topic
+            .assignments
+            .into_iter()
+            .flat_map(|all| if all.is_empty() { vec![Default::default()] } else { all });
         let added = call.operations.create_partitions(v1::CreatePartitionsRequest {
             topic: topic.name.to_string(),
             total_partitions: topic.count,
@@ -183,4 +231,10 @@ pub(crate) async fn add_partitions(
 
 fn invalid_config(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, message)
+}
+
+fn check_name(topic: &str) -> Result<(), ApiError> {
+    TopicName::new(topic)
+        .map(drop)
+        .map_err(|error| ApiError::new(ErrorCode::InvalidTopicName, error.to_string()))
 }

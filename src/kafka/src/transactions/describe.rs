@@ -4,7 +4,7 @@ use super::epoch;
 use crate::cluster::OwnShare;
 use crate::codes;
 use crate::groups::for_each;
-use crate::offsets::{Admitted, ByPartition};
+use crate::offsets::Admitted;
 use crate::session::Call;
 use kafka_wire::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use kafka_wire::describe_transactions_response::{TopicData, TransactionState as Described};
@@ -13,9 +13,11 @@ use kafka_wire::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
     DescribeTransactionsResponse, ListTransactionsRequest, ListTransactionsResponse,
 };
+use regex::{Regex, RegexBuilder};
 use std::collections::HashSet;
-use thalweg_core::ErrorCode;
 use thalweg_core::access::Operation;
+use thalweg_core::pattern::from_re2;
+use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::v1::{self, TransactionState as State};
 
 /// Kafka's names of the states. No transaction here is ever in the last two.
@@ -34,7 +36,23 @@ fn state_name(state: State) -> &'static str {
     STATES.into_iter().find(|(_, known)| *known == state).map_or("", |(name, _)| name)
 }
 
+/// The most memory for a compiled pattern, in bytes.
+const MAX_PATTERN_BYTES: usize = 1 << 20;
+
+/// Compiles a pattern that must match a whole id.
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    let build = |text: &str| RegexBuilder::new(text).size_limit(MAX_PATTERN_BYTES).build();
+    let pattern = from_re2(pattern);
+    // Compile the pattern alone first, so that a pattern like `a)(b` cannot close the group.
+    build(&pattern).and_then(|_| build(&format!("^(?:{pattern})$")))
+}
+
 pub(crate) async fn list(call: &Call, request: ListTransactionsRequest) -> ListTransactionsResponse {
+    let Ok(pattern) =
+        request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty()).map(compile).transpose()
+    else {
+        return message!(ListTransactionsResponse { error_code: codes::INVALID_REGULAR_EXPRESSION });
+    };
     let is_named = |name: &str| request.state_filters.iter().any(|wanted| &**wanted == name);
     let states = STATES.into_iter().filter(|(name, state)| is_named(name) && *state != State::Unspecified);
     let mut page = v1::ListTransactionsRequest {
@@ -61,6 +79,8 @@ pub(crate) async fn list(call: &Call, request: ListTransactionsRequest) -> ListT
         };
         let listed = answer.transactions.iter().filter(|one| own.has(&one.transactional_id));
         let listed = listed.filter(|one| producers.is_empty() || producers.contains(&one.producer_id));
+        let listed = listed
+            .filter(|one| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&one.transactional_id)));
         response.transaction_states.extend(listed.map(|one| {
             message!(Listed {
                 transactional_id: one.transactional_id.as_str().into(),
@@ -123,8 +143,9 @@ pub(crate) async fn describe_producers(
             topic.partition_indexes.iter().filter(|index| seen.insert((&*topic.name, **index)))
         {
             let (error_code, active_producers) = match admitted.refusal(&topic.name, partition_index) {
+                _ if TopicName::new(&topic.name).is_err() => (codes::INVALID_TOPIC_EXCEPTION, Vec::new()),
                 Some(code) => (code, Vec::new()),
-                None => producers_of(call, &topic.name, partition_index).await,
+                None => producers_of(call, &topic.name, partition_index),
             };
             partitions.push(message!(PartitionResponse { partition_index, error_code, active_producers }));
         }
@@ -133,36 +154,18 @@ pub(crate) async fn describe_producers(
     message!(DescribeProducersResponse { topics })
 }
 
-/// The error code and all producers of a partition.
-async fn producers_of(call: &Call, topic: &str, partition: i32) -> (i16, Vec<ProducerState>) {
-    let mut producers: Vec<ProducerState> = Vec::new();
-    loop {
-        let from_producer_id = Some(producers.last().map_or(0, |last| last.producer_id.saturating_add(1)));
-        let answer = call.operations.describe_producers(v1::DescribeProducersRequest {
-            partitions: vec![v1::ProducersPartition { topic: topic.to_owned(), partition, from_producer_id }],
-            only_open_transactions: false,
-            routing: v1::Routing::LeaderOnly.into(),
-        });
-        let results = ByPartition::new(answer.await.map(|answer| answer.partitions), |one| {
-            (one.topic, one.partition, one.error, (one.producers, one.truncated))
-        });
-        let (page, has_more) = match results.get(topic, partition) {
-            Ok(Some(page)) => page,
-            Ok(None) => return (codes::NOT_LEADER_OR_FOLLOWER, Vec::new()),
-            Err(error) => return (codes::of_read(error), Vec::new()),
-        };
-        producers.extend(page.iter().map(|one| {
-            message!(ProducerState {
-                producer_id: one.producer_id,
-                producer_epoch: one.producer_epoch,
-                last_sequence: one.last_sequence,
-                last_timestamp: one.last_timestamp_ms,
-                coordinator_epoch: one.coordinator_epoch,
-                current_txn_start_offset: one.transaction_first_offset.unwrap_or(-1),
-            })
-        }));
-        if !has_more || page.is_empty() {
-            return (codes::NONE, producers);
-        }
-    }
+/// The error code and all producers of this broker's replica of a partition.
+fn producers_of(call: &Call, topic: &str, partition: i32) -> (i16, Vec<ProducerState>) {
+    let found = call.operations.producers_of_replica(topic, partition);
+    let producers = found.iter().flatten().map(|one| {
+        message!(ProducerState {
+            producer_id: one.producer_id,
+            producer_epoch: one.producer_epoch,
+            last_sequence: one.last_sequence,
+            last_timestamp: one.last_timestamp_ms,
+            coordinator_epoch: one.coordinator_epoch,
+            current_txn_start_offset: one.transaction_first_offset.unwrap_or(-1),
+        })
+    });
+    (codes::of(&found, codes::of_read).0, producers.collect())
 }

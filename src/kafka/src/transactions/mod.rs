@@ -30,9 +30,10 @@ const NEW_PROTOCOL: i16 = 5;
 
 pub(crate) async fn init_producer(call: &Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let refused = |error_code| message!(InitProducerIdResponse { error_code, producer_epoch: -1 });
-    let wanted = match request.transactional_id.filter(|id| !id.is_empty()) {
+    let wanted = match request.transactional_id {
         // An idempotent producer gets a new id, as in Kafka, also if it names its former one.
         None => v1::InitProducerRequest::default(),
+        Some(id) if id.is_empty() => return refused(codes::INVALID_REQUEST),
         Some(_) if !call.operations.has_transactions() => {
             return refused(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
@@ -60,6 +61,10 @@ pub(crate) async fn add_partitions(
     call: &Call,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
+    // Only Kafka's brokers may send the later versions. Tools that guess Kafka's version look for them.
+    if call.header.version >= 4 {
+        return message!(AddPartitionsToTxnResponse { error_code: codes::CLUSTER_AUTHORIZATION_FAILED });
+    }
     let topics = &request.v3_and_below_topics;
     let all = Vec::from_iter(
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.name, *index))),
@@ -166,7 +171,7 @@ pub(crate) async fn commit_offsets(call: &Call, request: TxnOffsetCommitRequest)
             let error_code = error_code.unwrap_or_else(|| match results.get(&topic.name, partition_index) {
                 Ok(Some(())) => codes::NONE,
                 Ok(None) => codes::UNKNOWN_SERVER_ERROR,
-                Err(error) => of_commit(error),
+                Err(error) => of_commit(error, call.header.version),
             });
             message!(TxnOffsetCommitResponsePartition { partition_index, error_code })
         });
@@ -176,9 +181,12 @@ pub(crate) async fn commit_offsets(call: &Call, request: TxnOffsetCommitRequest)
 }
 
 /// The code for a commit in a transaction.
-fn of_commit(error: &ApiError) -> i16 {
+fn of_commit(error: &ApiError, version: i16) -> i16 {
     match codes::of_group(error) {
-        codes::STALE_MEMBER_EPOCH => codes::ILLEGAL_GENERATION,
+        _ if error.code == E::InvalidTransactionState && version == NEW_PROTOCOL - 1 => {
+            codes::TRANSACTION_ABORTABLE
+        }
+        codes::STALE_MEMBER_EPOCH | codes::GROUP_ID_NOT_FOUND => codes::ILLEGAL_GENERATION,
         // Kafka never answers with this code here, and clients would give up.
         codes::REBALANCE_IN_PROGRESS => codes::COORDINATOR_LOAD_IN_PROGRESS,
         codes::UNKNOWN_SERVER_ERROR | codes::COORDINATOR_LOAD_IN_PROGRESS => {

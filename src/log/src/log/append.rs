@@ -6,7 +6,9 @@ use super::producers::{apply, index_entry, marker_in};
 use super::{Appender, Lifecycle, Log, LogMode};
 use crate::config::LogConfig;
 use crate::error::{self, AppendError, StorageError};
-use crate::producer_state::{EndedTransaction, ProducerBatch, SequenceCheck, SharedEpochRules};
+use crate::producer_state::{
+    EndedTransaction, ProducerBatch, SequenceCheck, SequenceRules, SharedEpochRules,
+};
 use crate::segment::{Scanned, Segment};
 use std::io::IoSlice;
 use std::iter::Peekable;
@@ -60,14 +62,14 @@ impl Log {
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
-        self.append_with(batch, None, epoch, now.into())
+        self.append_with(batch, SequenceRules::FromZero, epoch, now.into())
     }
 
-    /// Like [`Log::append_as_leader`]. A batch with `rules` must be part of a transaction.
+    /// Like [`Log::append_as_leader`]. The `rules` say how its sequence is checked.
     pub fn append_with(
         &self,
         batch: &ValidBatch,
-        rules: Option<SharedEpochRules>,
+        rules: SequenceRules,
         epoch: LeaderEpoch,
         Moment { wall, steady: now }: Moment,
     ) -> Result<Appended, AppendError> {
@@ -96,7 +98,7 @@ impl Log {
             });
         }
         let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now)?;
-        if let Some(number) = rules.and_then(|rules| rules.confirmed_after) {
+        if let SequenceRules::SharedEpoch(SharedEpochRules { confirmed_after: Some(number), .. }) = rules {
             appender.producers.note_earlier_markers(header.producer_id, number);
         }
         drop(appender);

@@ -28,7 +28,6 @@ mod open;
 mod pieces;
 mod producers;
 mod read;
-mod read_in_place;
 mod read_tail;
 mod recover;
 mod retention;
@@ -49,7 +48,6 @@ pub(crate) use flush::{JournalAttempt, JournaledLog};
 pub(crate) use open::OpenLog;
 pub use open::RecoveryReport;
 pub use read::{LogRead, MAX_READ_BYTES, ReadBound};
-pub use read_in_place::BatchesInPlace;
 pub use read_tail::{TailRead, TailReader};
 
 use crate::committer::FlushListener;
@@ -311,6 +309,11 @@ impl Log {
     /// The latest leader epoch in this log.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.appender().epochs.epochs().latest().map(|latest| latest.epoch)
+    }
+
+    /// The leader epoch in which the record at `offset` was written. `None` if it is not known.
+    pub fn epoch_of_record(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.appender().epochs.epochs().epoch_at(offset).filter(|_| offset < self.log_end_offset())
     }
 
     /// The largest known epoch that is not above `epoch`, and its end offset. `None` if no such epoch is

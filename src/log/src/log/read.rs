@@ -349,7 +349,7 @@ impl Log {
                 return Err(segment.scan_error(ScanError::Bad { position, reason }));
             }
             let CheckedBatches { end, next_offset, last_epoch, attributes, is_after_gap, damage } =
-                check_batches(bytes, from, limits, segment.verified(), position);
+                check_batches(bytes, from, limits);
             if let Some((at, reason)) = damage.filter(|_| end == 0) {
                 return Err(segment.scan_error(ScanError::Bad { position: position + at as u64, reason }));
             }
@@ -380,7 +380,6 @@ impl Log {
                 want = first.size();
                 continue;
             }
-            segment.note_verified(position, position + end as u64);
             let position = position + end as u64;
             self.leave_hint(Hint { generation, segment: segment.base(), offset: next_offset, position });
             let buffer = Some(buffer);
@@ -388,14 +387,14 @@ impl Log {
         }
     }
 
-    pub(super) fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<u64> {
+    fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<u64> {
         let hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let fits =
             |hint: &&Hint| hint.generation == generation && hint.segment == segment && hint.offset == offset;
         hints.entries.iter().flatten().find(fits).map(|hint| hint.position)
     }
 
-    pub(super) fn leave_hint(&self, hint: Hint) {
+    fn leave_hint(&self, hint: Hint) {
         let mut hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let known = |old: &Option<Hint>| {
             old.is_some_and(|old| old.segment == hint.segment && old.offset == hint.offset)
@@ -453,16 +452,9 @@ struct CheckedBatches {
     damage: Option<(usize, BatchError)>,
 }
 
-/// Checks the batches that are at `position` in their file. Always checks their order, because no checksum
-/// covers the offsets. Checks their checksums only from `verified` on: batches before it were checked since
-/// the file was opened.
-fn check_batches(
-    bytes: &[u8],
-    from: Offset,
-    limits: &Limits,
-    verified: u64,
-    position: u64,
-) -> CheckedBatches {
+/// Checks the checksums of the batches, and their order, because no checksum covers the offsets. Every read does
+/// that: bytes can change at any time, and many readers check nothing (ADR 44).
+fn check_batches(bytes: &[u8], from: Offset, limits: &Limits) -> CheckedBatches {
     let (mut end, mut next) = (0, None);
     let (mut last_epoch, mut attributes) = (LeaderEpoch::NONE, Attributes::default());
     // The last batch, if offsets are missing before it. Compaction leaves such gaps. A wrong offset looks the
@@ -491,8 +483,7 @@ fn check_batches(
         if header.size() > bytes.len() - end || last >= limits.below {
             break;
         }
-        if position + end as u64 >= verified
-            && !planted(Bug::DamageIsServed)
+        if !planted(Bug::DamageIsServed)
             && let Err(reason) = check_crc(&bytes[end..end + header.size()])
         {
             damage = Some((end, reason));

@@ -32,6 +32,21 @@ pub enum MarkerCheck {
     Repeated,
 }
 
+/// How to check the sequence of a batch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SequenceRules {
+    /// Each epoch begins at sequence 0. So a producer notices that its earlier records are lost.
+    #[default]
+    FromZero,
+    /// Kafka's rules, for a batch outside of transactions. A lower sequence is then not certainly in the log.
+    Kafka {
+        /// Whether any sequence is accepted if the partition does not know the producer.
+        may_start_anywhere: bool,
+    },
+    /// Kafka's rules, for a batch of a transaction.
+    SharedEpoch(SharedEpochRules),
+}
+
 /// How to check a batch of a producer that may have several transactions in one epoch. Its sequences continue from
 /// one to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -273,6 +288,28 @@ pub(super) fn check(
             Err(SequenceError::DuplicateSequence { producer_id, first, last, newest_offset })
         }
         _ => Err(SequenceError::OutOfOrderSequence { producer_id, epoch, expected, found: first }),
+    }
+}
+
+/// Like [`check`], with [`SequenceRules::Kafka`].
+pub(super) fn check_as_kafka(
+    entry: Option<&ProducerEntry>,
+    batch: &ProducerBatch,
+    may_start_anywhere: bool,
+) -> Result<SequenceCheck, SequenceError> {
+    match check(entry, batch) {
+        Err(SequenceError::UnknownProducerId { .. }) if may_start_anywhere => Ok(SequenceCheck::Accept),
+        Err(SequenceError::DuplicateSequence { producer_id, first: found, .. }) => {
+            let expected =
+                entry.and_then(ProducerEntry::last_sequence).map_or(Sequence(0), |last| last.advance(1));
+            Err(SequenceError::OutOfOrderSequence {
+                producer_id,
+                epoch: batch.producer_epoch,
+                expected,
+                found,
+            })
+        }
+        checked => checked,
     }
 }
 

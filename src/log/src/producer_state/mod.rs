@@ -28,7 +28,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-pub use check::{MarkerCheck, SequenceCheck, SequenceError, SharedEpochRules};
+pub use check::{MarkerCheck, SequenceCheck, SequenceError, SequenceRules, SharedEpochRules};
 pub use entry::{BatchMetadata, ProducerBatch, ProducerEntry, REMEMBERED_BATCHES};
 pub use snapshot::{
     ChecksumAt, Snapshot, SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot, snapshot_file_name,
@@ -140,7 +140,7 @@ impl ProducerStates {
 
     /// Whether a leader may append the batch. Does not change the state.
     pub fn check(&self, batch: &ProducerBatch) -> Result<SequenceCheck, SequenceError> {
-        self.check_with(batch, None, Offset::ZERO)
+        self.check_with(batch, SequenceRules::FromZero, Offset::ZERO)
     }
 
     /// Like [`ProducerStates::check`]. A batch with `rules` must be part of a transaction. `led_from` is
@@ -148,13 +148,16 @@ impl ProducerStates {
     pub fn check_with(
         &self,
         batch: &ProducerBatch,
-        rules: Option<SharedEpochRules>,
+        rules: SequenceRules,
         led_from: Offset,
     ) -> Result<SequenceCheck, SequenceError> {
         let entry = self.producers.get(&batch.producer_id);
         let checked = match rules {
-            Some(rules) => check::check_in_shared_epoch(entry, batch, rules, led_from)?,
-            None => check::check(entry, batch)?,
+            SequenceRules::SharedEpoch(rules) => check::check_in_shared_epoch(entry, batch, rules, led_from)?,
+            SequenceRules::Kafka { may_start_anywhere } => {
+                check::check_as_kafka(entry, batch, may_start_anywhere)?
+            }
+            SequenceRules::FromZero => check::check(entry, batch)?,
         };
         let begins =
             batch.transactional && entry.is_none_or(|entry| entry.current_txn_first_offset.is_none());

@@ -137,7 +137,7 @@ fn check_nth(
     led_from: i64,
 ) -> Result<SequenceCheck, SequenceError> {
     let rules = SharedEpochRules { confirmed_after, began_after, may_start_anywhere: false };
-    states.check_with(&nth(n), Some(rules), Offset(led_from))
+    states.check_with(&nth(n), SequenceRules::SharedEpoch(rules), Offset(led_from))
 }
 
 const NOT_CONFIRMED: Result<SequenceCheck, SequenceError> =

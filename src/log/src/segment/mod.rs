@@ -61,10 +61,6 @@ pub(crate) struct Segment {
     index_interval: u64,
     /// Bytes of whole batches.
     size: AtomicU64,
-    /// The checksums of all batches below this position were checked since the segment was opened.
-    verified: AtomicU64,
-    /// How often the file was truncated.
-    cuts: AtomicU64,
     /// Disk space is reserved up to this position.
     reserved: AtomicU64,
     /// Whether some bytes are not synced.
@@ -134,8 +130,6 @@ impl Segment {
             base,
             index_interval: config.index_interval_bytes,
             size: AtomicU64::new(size),
-            verified: AtomicU64::new(0),
-            cuts: AtomicU64::new(0),
             reserved: AtomicU64::new(size),
             dirty: AtomicBool::new(false),
             file: Mutex::new(Some(file)),
@@ -214,23 +208,6 @@ impl Segment {
     /// Bytes of whole batches in the file.
     pub fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
-    }
-
-    /// The position up to which the batches were checked since the segment was opened.
-    pub fn verified(&self) -> u64 {
-        self.verified.load(Ordering::Acquire)
-    }
-
-    /// How often the file was truncated. While this stays, the bytes below an earlier size stay too.
-    pub fn cuts(&self) -> u64 {
-        self.cuts.load(Ordering::Acquire)
-    }
-
-    /// Notes that the batches in `[from, to)` were checked.
-    pub fn note_verified(&self, from: u64, to: u64) {
-        if from <= self.verified() {
-            self.verified.fetch_max(to, Ordering::AcqRel);
-        }
     }
 
     pub fn path(&self) -> PathBuf {

@@ -59,7 +59,6 @@ impl Segment {
     /// Makes batches visible to readers after [`Segment::write`], and adds them to the index.
     pub fn publish(&self, batches: impl Iterator<Item = Scanned>) {
         let mut end = self.size();
-        let before = end;
         let mut guard = locked(&self.index);
         for batch in batches {
             if batch.position == 0 {
@@ -77,8 +76,6 @@ impl Segment {
         {
             tracing::warn!(partition = %self.location.partition, error = %err, "cannot store index entries yet");
         }
-        // The appender has checked these batches.
-        self.note_verified(before, end);
         // Publish the size while holding the index lock, so that a concurrent rebuild sees both the entry and
         // the bytes, or neither.
         self.size.store(end, Ordering::Release);
@@ -221,8 +218,6 @@ impl Segment {
         let file = self.file().map_err(io)?;
         if position < self.size() || position < file.len().map_err(io)? {
             self.size.store(position, Ordering::Release);
-            self.cuts.fetch_add(1, Ordering::AcqRel);
-            self.verified.fetch_min(position, Ordering::AcqRel);
             file.set_len(position).map_err(io)?;
             self.file_time_changed();
             self.reserved.store(position, Ordering::Relaxed);
@@ -239,7 +234,6 @@ impl Segment {
     /// Sets the result of a scan: the size of the whole batches, and their index.
     pub fn recovered(&self, size: u64, index: SegmentIndex) {
         self.size.store(size, Ordering::Release);
-        self.verified.store(size, Ordering::Release);
         if size == 0 {
             self.set_first_batch(None);
         }

@@ -3,7 +3,6 @@
 use super::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
 use crate::parallel::for_all;
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_core::Timestamp;
@@ -105,18 +104,6 @@ impl LogFile for BatchedFile {
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.0.read_at(buf, offset)
-    }
-
-    fn read_cached(&self, buf: &mut [u8], offset: u64) -> bool {
-        self.0.read_cached(buf, offset)
-    }
-
-    fn send(&self, socket: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize> {
-        self.0.send(socket, offset, len)
-    }
-
-    fn safe_cut_unit(&self) -> u64 {
-        self.0.safe_cut_unit()
     }
 
     fn write_all_at(&self, bufs: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {

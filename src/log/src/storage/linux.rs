@@ -4,16 +4,10 @@
 use super::SyncBatch;
 use super::os::retry;
 use rustix::fs::{FallocateFlags, Mode, OFlags};
-use rustix::io::ReadWriteFlags;
 use std::fs::File;
-use std::io::{self, IoSliceMut};
-use std::os::fd::BorrowedFd;
+use std::io;
 use std::path::Path;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-/// Whether this process has sent bytes from the page cache to a socket.
-static HAS_SENT: AtomicBool = AtomicBool::new(false);
 
 /// Whether `syncfs` of the running kernel reports failed writes.
 static SYNCFS_REPORTS_ERRORS: LazyLock<bool> =
@@ -69,26 +63,6 @@ pub(super) fn reserve(file: &File, offset: u64, len: u64) -> io::Result<()> {
         Err(err) if err.kind() == io::ErrorKind::Unsupported => Ok(()),
         other => other,
     }
-}
-
-/// Fills `buf` from the page cache. Returns `false` if the bytes are not there, or the file system cannot tell.
-pub(super) fn read_cached(file: &File, buf: &mut [u8], offset: u64) -> bool {
-    let len = buf.len();
-    rustix::io::preadv2(file, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
-}
-
-/// Sends bytes of a file to a socket without a copy.
-pub(super) fn send(file: &File, socket: BorrowedFd<'_>, mut offset: u64, len: usize) -> io::Result<usize> {
-    HAS_SENT.store(true, Ordering::Release);
-    retry(|| rustix::fs::sendfile(socket, file, Some(&mut offset), len))
-}
-
-/// A file that is shortened loses whole blocks of the page cache, and a socket keeps their content. But the rest of
-/// the block with the new end is set to zero. A block is at most a huge page, and begins at a multiple of its size.
-pub(super) fn safe_cut_unit() -> u64 {
-    let page = rustix::param::page_size() as u64;
-    let pages_in_huge_page = page / size_of::<u64>() as u64;
-    if HAS_SENT.load(Ordering::Acquire) { page * pages_in_huge_page } else { 1 }
 }
 
 #[cfg(test)]

@@ -29,7 +29,6 @@ pub use sim::{DiskCopy, FaultError, OpKind, PowerCut, SimStorage, is_power_cut};
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 use thalweg_core::Timestamp;
@@ -185,21 +184,6 @@ pub trait LogFile: Debug + Send + Sync {
             }
         }
         Ok(())
-    }
-    /// Fills `buf` from `offset` on, if that needs no disk and [`LogFile::send`] works. Returns whether it has.
-    fn read_cached(&self, buf: &mut [u8], offset: u64) -> bool {
-        let _ = (buf, offset);
-        false
-    }
-    /// Sends up to `len` bytes at `offset` to a socket, and returns their number. The socket refers to the page
-    /// cache until the peer has the bytes, so they must not change.
-    fn send(&self, socket: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize> {
-        let _ = (socket, offset, len);
-        Err(io::ErrorKind::Unsupported.into())
-    }
-    /// Shortening the file to a multiple of this number of bytes changes nothing that a socket still refers to.
-    fn safe_cut_unit(&self) -> u64 {
-        1
     }
     /// Writes all of `bufs`, one after another, from `offset` on. After an error any first part may be
     /// written.

@@ -259,21 +259,6 @@ impl LogFile for OsFile {
         }
     }
 
-    #[cfg(target_os = "linux")]
-    fn read_cached(&self, buf: &mut [u8], offset: u64) -> bool {
-        !self.storage.is_portable && linux::read_cached(&self.file, buf, offset)
-    }
-
-    #[cfg(target_os = "linux")]
-    fn send(&self, socket: std::os::fd::BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<usize> {
-        linux::send(&self.file, socket, offset, len)
-    }
-
-    #[cfg(target_os = "linux")]
-    fn safe_cut_unit(&self) -> u64 {
-        linux::safe_cut_unit()
-    }
-
     fn write_all_at(&self, mut bufs: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         // This removes empty slices at the front. A write of 0 bytes below then always means that there was
         // no progress.

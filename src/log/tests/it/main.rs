@@ -19,7 +19,6 @@ mod failed_disk;
 mod foreign;
 mod gated;
 mod harness;
-mod in_place;
 mod journal;
 mod lost_markers;
 mod manager;

@@ -3,14 +3,14 @@
 pub mod divergence;
 mod stored;
 
-pub use stored::{StoredRead, read_stored, read_stored_in_place, update_ends};
+pub use stored::{StoredRead, read_stored, update_ends};
 
 use crate::errors;
 use crate::replicas::Partition;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_core::batch::BatchHeader;
+use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::ReadBound;
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
@@ -22,8 +22,6 @@ pub struct ReadLimits {
     pub max_bytes: usize,
     /// Whether the first batch is returned even if it is larger than `max_bytes`.
     pub whole_first: bool,
-    /// Batches whose checksums are checked. If one does not match, the log is repaired from another replica.
-    pub checked: usize,
 }
 
 /// How many reads of the log one call makes if the reader must not see any of the batches there.
@@ -82,7 +80,6 @@ pub fn read_batches(
     if read.next_offset == from {
         return Ok(None);
     }
-    check_damage(partition, from, &read.data, limits.checked)?;
     Ok(Some(StoredBatches {
         records: count_records(&read.data),
         data: read.data,
@@ -104,25 +101,6 @@ pub fn readable_end(partition: &Partition, bound: ReadBound) -> Offset {
         ReadBound::LastStable => partition.log().last_stable_offset(),
         _ => partition.log().high_watermark(),
     }
-}
-
-/// Checks the first `count` of the batches that were read at `from`, and reports damage to the log.
-fn check_damage(partition: &Partition, from: Offset, batches: &[u8], count: usize) -> Result<(), ApiError> {
-    if let Err(reason) = check_batches(batches, count) {
-        partition.log().report_damage(from, &reason.to_string());
-        let message = format!(
-            "records of {} from offset {from} on are damaged on this broker ({reason}); they are copied again from another replica \
-             if one has them",
-            partition.topic_partition()
-        );
-        return Err(ApiError::new(ErrorCode::StorageError, message));
-    }
-    Ok(())
-}
-
-/// Checks the checksums of the first `count` batches.
-fn check_batches(batches: &[u8], count: usize) -> Result<(), BatchError> {
-    BatchIter::new(batches).take(count).try_for_each(|batch| batch?.verify())
 }
 
 /// Counts the records of whole batches by their headers.

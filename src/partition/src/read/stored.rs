@@ -1,12 +1,12 @@
 //! Reads batches as they are stored, for readers that leave out markers and aborted records themselves.
 
-use super::{ReadLimits, check_damage, count_records};
+use super::{MAX_HIDDEN_READS, ReadLimits, count_records};
 use crate::errors;
 use crate::replicas::Partition;
-use std::sync::Arc;
+use bytes::Bytes;
 use thalweg_core::Offset;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::stored_read::{FileRange, Piece, StoredPartition};
+use thalweg_core::batch::{BatchHeader, BatchIter, compressed_empty_batch};
+use thalweg_core::stored_read::StoredPartition;
 use thalweg_log::{LogRead, ReadBound};
 use thalweg_proto::ApiError;
 
@@ -28,6 +28,9 @@ pub struct StoredRead {
 /// Reads batches from `from` on, and adds them to `found`. Blocks for file I/O. The caller counts them as
 /// traffic if it sends them.
 ///
+/// Batches without records are left out, because some of Kafka's clients stop at them or go back. An answer has
+/// one only if it would be empty otherwise. Then the other clients need it to reach the end.
+///
 /// Errors: as [`read_batches`](super::read_batches).
 pub fn read_stored(
     partition: &Partition,
@@ -37,13 +40,29 @@ pub fn read_stored(
     found: &mut StoredPartition,
 ) -> Result<StoredRead, ApiError> {
     let log = partition.log();
-    let read = log.read(from, limits.max_bytes, bound(committed_only), limits.whole_first);
-    let mut read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
-    check_damage(partition, from, &read.data, limits.checked)?;
-    let is_cut = cut_at_lost_marker(&mut read);
+    let (mut at, mut last_empty, mut reads) = (from, None, 0);
+    let (read, is_cut, mut pieces) = loop {
+        let read = log.read(at, limits.max_bytes, bound(committed_only), limits.whole_first);
+        let mut read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
+        let is_cut = cut_at_lost_marker(&mut read);
+        let pieces = without_empty_batches(&read.data, &mut last_empty);
+        reads += 1;
+        if !pieces.is_empty()
+            || !found.batches.is_empty()
+            || read.data.is_empty()
+            || reads == MAX_HIDDEN_READS
+        {
+            break (read, is_cut, pieces);
+        }
+        at = read.next_offset;
+    };
+    let records = pieces.iter().map(|piece| count_records(piece)).sum();
+    if let Some(header) = last_empty.filter(|_| pieces.is_empty() && found.batches.is_empty()) {
+        let is_at_end = read.next_offset >= readable_end(&read, committed_only);
+        pieces.extend((is_at_end || reads == MAX_HIDDEN_READS).then(|| compressed_empty_batch(header)));
+    }
     // A later read of this answer would not notice that the marker of such a transaction is missing.
     let ends_in_aborted = read.aborted.iter().any(|aborted| aborted.last_offset >= read.next_offset);
-    let (bytes, records) = (read.data.len(), count_records(&read.data));
     if committed_only {
         let listed = found.aborted.get_or_insert_default();
         listed.extend(read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)));
@@ -54,37 +73,33 @@ pub fn read_stored(
     found.high_watermark = read.high_watermark;
     found.last_stable_offset = read.last_stable_offset;
     found.log_start_offset = read.log_start_offset;
-    if bytes > 0 {
-        found.batches.push(Piece::Memory(read.data));
-    }
-    let end = if committed_only { read.last_stable_offset } else { read.high_watermark };
+    let bytes = pieces.iter().map(Bytes::len).sum();
+    found.batches.extend(pieces);
     Ok(StoredRead {
         bytes,
         records,
         next_offset: read.next_offset,
-        has_more: read.next_offset < end,
+        has_more: read.next_offset < readable_end(&read, committed_only),
         must_end: is_cut || ends_in_aborted,
     })
 }
 
-/// Like [`read_stored`], but the batches stay in their file. `None` if they must be read; see
-/// [`Log::read_in_place`](thalweg_log::Log::read_in_place).
-pub fn read_stored_in_place(
-    partition: &Partition,
-    from: Offset,
-    committed_only: bool,
-    max_bytes: usize,
-    found: &mut StoredPartition,
-) -> Option<StoredRead> {
-    let log = partition.log();
-    let read = log.read_in_place(from, max_bytes, bound(committed_only))?;
-    let (bytes, records, next_offset) = (read.size(), read.records, read.next_offset);
-    found.batches.push(Piece::File(Arc::new(read)));
-    if committed_only {
-        found.aborted.get_or_insert_default();
+fn readable_end(read: &LogRead, committed_only: bool) -> Offset {
+    if committed_only { read.last_stable_offset } else { read.high_watermark }
+}
+
+/// The runs of batches that have records. `last_empty` gets the header of the last batch that has none.
+fn without_empty_batches(batches: &Bytes, last_empty: &mut Option<BatchHeader>) -> Vec<Bytes> {
+    let (mut runs, mut start, mut end) = (Vec::new(), 0, 0);
+    for header in BatchIter::new(batches).flatten().map(|batch| batch.header) {
+        if header.record_count == 0 {
+            runs.extend((start < end).then(|| batches.slice(start..end)));
+            (start, *last_empty) = (end + header.size(), Some(header));
+        }
+        end += header.size();
     }
-    let has_more = next_offset < update_ends(partition, committed_only, found);
-    Some(StoredRead { bytes, records, next_offset, has_more, must_end: false })
+    runs.extend((start < end).then(|| batches.slice(start..end)));
+    runs
 }
 
 /// Sets the offsets in `found` to those that the log has now. Returns the end of what the reader may read.

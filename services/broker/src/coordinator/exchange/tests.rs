@@ -29,6 +29,7 @@ impl Fixture {
         let client_host = Arc::from("h");
         let charge = self.budget.charge(10_000);
         self.exchange.accept(QueuedCall {
+            is_from_kafka: false,
             id,
             shard: None,
             client_host,

@@ -211,7 +211,15 @@ pub(super) fn end(who: ProducerIdentity, outcome: Outcome) -> IdCall {
 }
 
 pub(super) fn end_at_leader(who: ProducerIdentity, outcome: Outcome, leader: LeaderMarkers) -> IdCall {
-    IdCall::End(End { who, outcome, fresh: ProducerId::NONE, trace_context: None, leader, open_after: None })
+    IdCall::End(End {
+        who,
+        outcome,
+        fresh: ProducerId::NONE,
+        trace_context: None,
+        leader,
+        open_after: None,
+        rules: crate::shard::Rules::Own,
+    })
 }
 
 fn commit(who: ProducerIdentity) -> IdCall {

@@ -176,7 +176,7 @@ impl ClassicGroup {
     }
 
     /// Begins a round, unless one is going on. The members learn of it with their next heartbeat.
-    pub(super) fn begin_round(&mut self, limits: &Limits, now: Duration, effects: &mut Effects) {
+    pub fn begin_round(&mut self, limits: &Limits, now: Duration, effects: &mut Effects) {
         if matches!(self.phase, Phase::Joining { .. }) {
             return;
         }

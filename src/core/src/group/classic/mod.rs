@@ -8,17 +8,20 @@
 //! Only a complete [`Generation`] is stored. A coordinator that takes over during a round starts from the last
 //! one, and the members join again. No member gets an assignment before it is stored.
 
-mod assignment;
+mod consumer;
 mod join;
+mod mixed;
 mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use assignment::{CONSUMER_PROTOCOL_TYPE, assigned_partitions};
+pub use consumer::{CONSUMER_PROTOCOL_TYPE, ConsumerAssignment, ConsumerSubscription, NamedPartitions};
 pub use join::{Join, Joined, JoinedMember};
+pub use mixed::existing;
 pub use stored::{ClassicMember, Generation};
 
 use super::{GroupState, InstanceId, MemberId};
+use crate::access::Reader;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -278,13 +281,21 @@ impl ClassicGroup {
     }
 
     /// Checks whether a member may commit offsets. It may until the next round is complete, so that it can
-    /// commit before it joins again.
-    pub fn check_commit(&self, sender: Sender<'_>) -> Result<(), ClassicRefusal> {
-        self.check(sender)?;
-        match self.phase {
-            Phase::Syncing { .. } => Err(ClassicRefusal::RebalanceInProgress),
-            _ => Ok(()),
+    /// commit before it joins again. A commit keeps the member alive, like a heartbeat.
+    pub fn check_commit(&mut self, sender: Sender<'_>, now: Duration) -> Result<(), ClassicRefusal> {
+        let id = self.check(sender)?;
+        if let Phase::Syncing { .. } = self.phase {
+            return Err(ClassicRefusal::RebalanceInProgress);
         }
+        self.renew_session(&id, now);
+        Ok(())
+    }
+
+    /// Whether the caller may act as the member with this id, and as the one with this instance id.
+    pub fn may_act_as(&self, caller: &Reader, member: &str, instance: Option<&InstanceId>) -> bool {
+        let by_instance = instance.and_then(|instance| self.instances.get(instance)).map(MemberId::as_str);
+        let mut named = by_instance.into_iter().chain([member]).filter_map(|id| self.members.get(id));
+        named.all(|live| caller.may_act_for(live.member.reader.as_ref()))
     }
 
     /// Removes a member. An administrator names a static member by its instance id alone.

@@ -2,6 +2,7 @@
 
 use super::{ClassicGroup, Live, Phase};
 use crate::Timestamp;
+use crate::access::Reader;
 use crate::group::records::GroupValue;
 use crate::group::{Change, Group, InstanceId, MemberId};
 use bytes::Bytes;
@@ -42,6 +43,9 @@ pub struct ClassicMember {
     pub metadata: Bytes,
     /// What the leader has assigned to it.
     pub assignment: Bytes,
+    /// Whom it belongs to. `None`: the broker does not check access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<Reader>,
 }
 
 impl ClassicMember {
@@ -54,11 +58,14 @@ impl Generation {
     /// An upper bound for the bytes of the stored value.
     pub fn bytes(&self) -> usize {
         /// The names of the fields, the lengths and the numbers of one member.
-        const OVERHEAD: usize = 160;
+        const OVERHEAD: usize = 200;
         let member = |(id, member): (&MemberId, &ClassicMember)| {
             let instance = member.instance.as_ref().map_or("", InstanceId::as_str);
             let texts = [id.as_str(), instance, &member.client_id, &member.host].map(str::len);
-            OVERHEAD + texts.iter().sum::<usize>() + member.metadata.len() + member.assignment.len()
+            let names =
+                member.reader.iter().flat_map(|reader| reader.roles.iter().chain([&reader.principal]));
+            let reader = names.map(|name| name.as_str().len() + 3).sum::<usize>();
+            OVERHEAD + reader + texts.iter().sum::<usize>() + member.metadata.len() + member.assignment.len()
         };
         let leader = self.leader.as_ref().map_or(0, |leader| leader.as_str().len());
         OVERHEAD

@@ -149,7 +149,7 @@ fn members_that_start_together_need_one_round_and_get_what_the_leader_assigns() 
     assert_eq!((rig.joined(a).generation, rig.joined(a).members.len()), (1, 2));
     assert_eq!((&rig.joined(b).leader, rig.joined(b).members.len()), (&id("a"), 0));
     let follower = rig.sync("b", 1);
-    assert_eq!(rig.group.check_commit(sender("b", 1)), Err(RebalanceInProgress));
+    assert_eq!(rig.group.check_commit(sender("b", 1), rig.now), Err(RebalanceInProgress));
     assert!(!rig.answers.contains_key(&follower) && rig.stored.is_none());
     rig.sync("a", 1);
     assert_eq!(rig.answers[&follower], Ok(Answer::Assigned("b".into())));
@@ -161,10 +161,10 @@ fn a_member_commits_until_the_next_round_is_complete() {
     let mut rig = Rig::stable(vec![new("a")]);
     rig.join(new("b"));
     assert_eq!(rig.heartbeat("a", 1), Err(RebalanceInProgress));
-    assert_eq!(rig.group.check_commit(sender("a", 1)), Ok(()));
+    assert_eq!(rig.group.check_commit(sender("a", 1), rig.now), Ok(()));
     rig.join(again("a"));
-    assert_eq!(rig.group.check_commit(sender("a", 1)), Err(IllegalGeneration));
-    assert_eq!(rig.group.check_commit(sender("c", 2)), Err(UnknownMember));
+    assert_eq!(rig.group.check_commit(sender("a", 1), rig.now), Err(IllegalGeneration));
+    assert_eq!(rig.group.check_commit(sender("c", 2), rig.now), Err(UnknownMember));
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn a_static_member_returns_without_a_round_and_fences_its_former_process() {
     assert_eq!(rig.answers[&call], Ok(Answer::Assigned("a".into())));
     let first = InstanceId::new("first").unwrap();
     assert_eq!(
-        rig.group.check_commit(Sender { instance: Some(&first), ..sender("a", 1) }),
+        rig.group.check_commit(Sender { instance: Some(&first), ..sender("a", 1) }, rig.now),
         Err(FencedInstance)
     );
 
@@ -282,6 +282,7 @@ fn members_and_assignments_are_limited() {
 #[test]
 fn the_partitions_of_a_consumer_are_read_from_its_assignment() {
     let bytes = [0, 1, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 5, 255, 255, 255, 255];
+    let assigned_partitions = |bytes| ConsumerAssignment::decode(bytes).unwrap_or_default().partitions;
     assert_eq!(assigned_partitions(&bytes), [("t", vec![3, 5])]);
     assert!(assigned_partitions(&bytes[..20]).is_empty());
     assert!(assigned_partitions(&[0, 0, 127, 255, 255, 255]).is_empty());

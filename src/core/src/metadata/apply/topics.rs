@@ -8,6 +8,7 @@ use crate::metadata::command::{
     AlterTopicConfig, CreateTopic, DeleteTopic, PlacementSpec, Refusal, Response, TopicRef,
 };
 use crate::metadata::election;
+use crate::metadata::features::KAFKA_VALUES_LEVEL;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::limits::{MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, sizes_at};
 use crate::{ErrorCode, MetadataVersion, TopicId};
@@ -24,6 +25,7 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
     }
     check_topic_count(image)?;
     let overrides = normalized(&command.overrides, "configs")?;
+    check_level(image, &overrides, "configs")?;
     let config = TopicConfig::resolve(&overrides).map_err(|error| config_refusal(&error, "configs"))?;
     let replicas = match &command.placement {
         PlacementSpec::Counts { partitions, replication_factor } => {
@@ -85,7 +87,8 @@ pub(super) fn alter_config(
     let before = Arc::clone(existing_topic(image, &command.name, "topic")?);
     let done = Response::Topic { name: before.name.clone(), id: before.id };
     let set = normalized(&command.set, "set")?;
-    check_removals(command, &before)?;
+    check_level(image, &set, "set")?;
+    check_removals(command, &before, image.feature_level)?;
 
     let mut overrides = before.overrides.as_ref().clone();
     command.remove.iter().for_each(|key| {
@@ -124,7 +127,18 @@ pub(super) fn check_topic_count(image: &MetadataImage) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::PolicyViolation, message))
 }
 
-fn check_removals(command: &AlterTopicConfig, before: &TopicImage) -> Result<(), Refusal> {
+/// Refuses the settings that older controllers refuse, while the cluster may have such controllers.
+fn check_level(image: &MetadataImage, settings: &Overrides, field: &str) -> Result<(), Refusal> {
+    let is_too_new = |(key, value): &(&String, &String)| {
+        image.feature_level < KAFKA_VALUES_LEVEL && config::needs_kafka_values(key, value)
+    };
+    let Some((key, value)) = settings.iter().find(is_too_new) else { return Ok(()) };
+    let message =
+        format!("{key}={value} needs feature level {KAFKA_VALUES_LEVEL}: thalweg cluster features upgrade");
+    Err(Refusal::field(ErrorCode::InvalidConfig, format!("{field}[{key}]"), message))
+}
+
+fn check_removals(command: &AlterTopicConfig, before: &TopicImage, level: u16) -> Result<(), Refusal> {
     if command.remove.len() > MAX_CONFIG_ENTRIES {
         let message = format!("at most {MAX_CONFIG_ENTRIES} keys can be removed at once");
         return Err(Refusal::field(ErrorCode::InvalidConfig, "unset", message));
@@ -135,11 +149,15 @@ fn check_removals(command: &AlterTopicConfig, before: &TopicImage) -> Result<(),
             let message = format!("{key} cannot be both set and removed");
             return Err(Refusal::field(ErrorCode::InvalidConfig, field, message));
         }
+        let is_known = config::CATALOGUE.iter().any(|known| known.name == key)
+            || (level >= KAFKA_VALUES_LEVEL && config::ConfigKey::find(key).is_some());
         // A key that only another version knows can still be removed.
-        if !before.overrides.contains_key(key)
-            && let Err(error @ ConfigError::UnknownKey { .. }) = config::normalize(key, "")
-        {
-            return Err(Refusal::field(ErrorCode::InvalidConfig, field, error.to_string()));
+        if !is_known && !before.overrides.contains_key(key) {
+            return Err(Refusal::field(
+                ErrorCode::InvalidConfig,
+                field,
+                ConfigError::unknown(key).to_string(),
+            ));
         }
     }
     Ok(())
