@@ -2,6 +2,7 @@
 
 Each program gets its name and the brokers. It reads the topics in $READ in a group with its name, from the beginning,
 and writes to those in $WRITTEN for ever. It prints "read", "wrote" or "failed", the topic and the value of each record.
+It writes one record in a second, because kafka-go commits each record that it reads, and waits for that.
 Its other settings are the defaults. KAFKA_CLIENTS can name some of the clients.
 """
 
@@ -82,7 +83,7 @@ class Scenario:
         thalweg("produce trimmed", "".join(f"{n}\n" for n in range(20)))
         for group in groups:
             thalweg(f"group reset-offsets {group} --topic trimmed --to-offset 2 --execute")
-        thalweg("topic trim trimmed --offset 10 --yes")
+        thalweg("topic trim trimmed --offset 10")
         thalweg("produce damaged", "".join(f"amount={n}".ljust(100_000) + "\n" for n in range(12)))
         leader = re.findall(r'"leader\w*": *(\d+)', thalweg("topic describe damaged --output json"))[0]
         with min(self.cluster.data.glob(f"broker-{leader}/**/damaged-0/*.log")).open("r+b") as file:
@@ -93,7 +94,7 @@ class Scenario:
 
     def start(self) -> None:
         """The clients read what was there before them."""
-        self._wait_for_reads("compaction", "table", set(self._stored("table")))
+        self._wait_for_reads("compaction", "table", {one for one in self._stored("table") if "aborted" not in one})
         self._wait_for_reads("retention", "trimmed", {str(n) for n in range(10, 20)})
         self._wait_for_reads("damage", "damaged", {f"amount={n}" for n in range(12)})
         self._wait("damage, none read it", lambda client: "amount=x" not in values(client, "read", "damaged"))
@@ -130,7 +131,7 @@ class Scenario:
 
     def recreate(self) -> None:
         """A topic is deleted and created again. As on Kafka, a running consumer may skip some of its records."""
-        self.cluster.run("topic delete recreated --yes")
+        self.cluster.run("topic delete recreated")
         self.cluster.run("topic create recreated")
         # franz-go keeps the id of the old topic until it is told to forget it, on Kafka too.
         self.clients = [client for client in self.clients if client.name != "franz-go"]
@@ -156,6 +157,8 @@ def scenario(cluster: Cluster, folder: Path) -> None:
         for step in (steps.start, steps.move, steps.restart, steps.set_aside):
             step()
         for client in steps.clients:
-            if client.name == "franz-go" and not re.search(r"^guessed .*v4\.", client.log.read_text(), re.MULTILINE):
+            if client.name == "franz-go" and not re.search(
+                r"^guessed .*v(3\.9|4)", client.log.read_text(), re.MULTILINE
+            ):
                 sys.exit(f"failed: franz-go takes the broker for an old Kafka: {client.log.read_text()[:100]}")
         steps.recreate()

@@ -39,7 +39,7 @@ public final class Scenario {
           } catch (ExecutionException error) {
             System.out.println("failed " + topic + " " + value + " " + error);
           }
-          Thread.sleep(100);
+          Thread.sleep(1000);
         }
       }
     }

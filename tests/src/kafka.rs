@@ -172,6 +172,8 @@ pub fn sync_request(
         group_id: group.into(),
         member_id: member.into(),
         generation_id: generation,
+        protocol_type: Some("consumer".into()),
+        protocol_name: Some("range".into()),
         assignments: assignments.into_iter().map(one).collect(),
     })
 }

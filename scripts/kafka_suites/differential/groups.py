@@ -113,12 +113,14 @@ def classic(peer: Peer) -> None:
 
     def probe(state: str) -> None:
         describe(peer, state, "classic")
-        for label, fields in labelled({
-            "the member": {},
-            "another generation": {"generation_id": first.epoch + 1},
-            "an unknown member": {"member_id": "x"},
-            "an unknown instance": {"group_instance_id": "x"},
-        }):
+        for label, fields in labelled(
+            {
+                "the member": {},
+                "another generation": {"generation_id": first.epoch + 1},
+                "an unknown member": {"member_id": "x"},
+                "an unknown instance": {"group_instance_id": "x"},
+            }
+        ):
             sender = first.sender(**fields)
             peer.ask(f"{state}: {label}", "Heartbeat", **sender)
             if fields:
@@ -128,14 +130,16 @@ def classic(peer: Peer) -> None:
         peer.ask(f"{state}: from outside", "OffsetCommit", **commit("classic", "classic"))
         peer.ask(state, "OffsetDelete", **deletion("classic", "classic", "unread"))
 
-    for label, fields in labelled({
-        "a short session": {"session_timeout_ms": 1},
-        "a long session": {"session_timeout_ms": 1_800_001},
-        "no protocols": {"protocols": []},
-        "no type": {"protocol_type": ""},
-        "an unknown member": {"member_id": "x"},
-        "no group": {"group_id": ""},
-    }):
+    for label, fields in labelled(
+        {
+            "a short session": {"session_timeout_ms": 1},
+            "a long session": {"session_timeout_ms": 1_800_001},
+            "no protocols": {"protocols": []},
+            "no type": {"protocol_type": ""},
+            "an unknown member": {"member_id": "x"},
+            "no group": {"group_id": ""},
+        }
+    ):
         peer.ask_all(label, "JoinGroup", since=5, **first.join_request(**fields))
     for version in peer.versions["JoinGroup"]:
         answer = peer.call("JoinGroup", version, **first.join_request(group_id=f"join-{version}"))
@@ -206,22 +210,24 @@ def consumer_protocol(peer: Peer) -> None:
     peer.create("consumer", 2)
     peer.create("consumer.unread")
     member = Consumer(peer, "consumer", "member", ["consumer"])
-    for label, fields in labelled({
-        "no group": {"group_id": ""},
-        "no subscription": {"subscribed_topic_names": None},
-        "an empty subscription": {"subscribed_topic_names": []},
-        "an invalid name": {"subscribed_topic_names": ["a b"]},
-        "no timeout": {"rebalance_timeout_ms": -1},
-        "no list of partitions": {"topic_partitions": None},
-        "an empty instance id": {"instance_id": ""},
-        "an empty rack": {"rack_id": ""},
-        "an unknown assignor": {"server_assignor": "x"},
-        "the assignor range": {"server_assignor": "range"},
-        "epoch -3": {"member_epoch": -3},
-        "epoch -2 without an instance": {"member_epoch": -2},
-        "leaves an unknown group": {"member_epoch": -1},
-        "stays in an unknown group": {"member_epoch": 1},
-    }):
+    for label, fields in labelled(
+        {
+            "no group": {"group_id": ""},
+            "no subscription": {"subscribed_topic_names": None},
+            "an empty subscription": {"subscribed_topic_names": []},
+            "an invalid name": {"subscribed_topic_names": ["a b"]},
+            "no timeout": {"rebalance_timeout_ms": -1},
+            "no list of partitions": {"topic_partitions": None},
+            "an empty instance id": {"instance_id": ""},
+            "an empty rack": {"rack_id": ""},
+            "an unknown assignor": {"server_assignor": "x"},
+            "the assignor range": {"server_assignor": "range"},
+            "epoch -3": {"member_epoch": -3},
+            "epoch -2 without an instance": {"member_epoch": -2},
+            "leaves an unknown group": {"member_epoch": -1},
+            "stays in an unknown group": {"member_epoch": 1},
+        }
+    ):
         request = member.request(**{"group_id": f"odd-{len(peer.answers)}"} | fields)
         peer.keep(label, "ConsumerGroupHeartbeat", peer.call("ConsumerGroupHeartbeat", **request)["error_code"])
     for pattern in (r"\Qconsumer.\E.*", r"\Qconsumer.unread", r"(?i)CONSUMER\.\w+", r"consumer\.[[:alpha:]]{6}|x{"):
@@ -238,14 +244,16 @@ def consumer_protocol(peer: Peer) -> None:
         )
     rebalance([member], 2)
     describe(peer, "stable", "consumer")
-    for label, fields in labelled({
-        "its epoch": {},
-        "a later epoch": {"generation_id_or_member_epoch": member.epoch + 1},
-        "epoch 0": {"generation_id_or_member_epoch": 0},
-        "an unknown member": {"member_id": "x"},
-        "from outside": {"member_id": "", "generation_id_or_member_epoch": -1},
-        "version 8": {"version": 8},
-    }):
+    for label, fields in labelled(
+        {
+            "its epoch": {},
+            "a later epoch": {"generation_id_or_member_epoch": member.epoch + 1},
+            "epoch 0": {"generation_id_or_member_epoch": 0},
+            "an unknown member": {"member_id": "x"},
+            "from outside": {"member_id": "", "generation_id_or_member_epoch": -1},
+            "version 8": {"version": 8},
+        }
+    ):
         sender = member.committer() | fields
         for topic in ("consumer", "consumer.unread"):
             peer.ask(f"{label}, {topic}", "OffsetCommit", **commit("", topic) | sender)

@@ -25,8 +25,23 @@ COUNTERS = re.compile(
 )
 # The fields by which the entries of a list are matched. Their order is not specified.
 KEYS = [
-    "name", "topic", "topic_name", "group_id", "resource_name", "resource_type", "transactional_id", "key", "user",
-    "api_key", "partition_index", "partition", "partition_id", "index", "batch_index", "member_id", "topic_id",
+    "name",
+    "topic",
+    "topic_name",
+    "group_id",
+    "resource_name",
+    "resource_type",
+    "transactional_id",
+    "key",
+    "user",
+    "api_key",
+    "partition_index",
+    "partition",
+    "partition_id",
+    "index",
+    "batch_index",
+    "member_id",
+    "topic_id",
 ]
 
 

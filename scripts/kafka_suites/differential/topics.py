@@ -61,23 +61,25 @@ def create_topics(peer: Peer) -> None:
         "__cluster_metadata",
     ):
         create(f"name {name[:20]!r} of {len(name)}", new_topic(name))
-    for label, fields in labelled({
-        "defaults": {"num_partitions": -1, "replication_factor": -1},
-        "no partitions": {"num_partitions": 0},
-        "negative partitions": {"num_partitions": -2},
-        "no replicas": {"replication_factor": 0},
-        "too many replicas": {"replication_factor": 2},
-        "placed": placed([0], [0]),
-        "placed and counted": placed([0]) | {"num_partitions": 1},
-        "placed from 1": placed([0], first=1),
-        "placed twice on a broker": placed([0, 0]),
-        "placed on an unknown broker": placed([9]),
-        "placed nowhere": placed([]),
-        "an unknown setting": {"settings": {"unknown": "1"}},
-        "a setting without a value": {"settings": {"retention.ms": None}},
-        "a setting twice": {"configs": [{"name": "retention.ms", "value": value} for value in "12"]},
-        "settings of Kafka 3": {"settings": {"message.format.version": "2.8-IV1"}},
-    }):
+    for label, fields in labelled(
+        {
+            "defaults": {"num_partitions": -1, "replication_factor": -1},
+            "no partitions": {"num_partitions": 0},
+            "negative partitions": {"num_partitions": -2},
+            "no replicas": {"replication_factor": 0},
+            "too many replicas": {"replication_factor": 2},
+            "placed": placed([0], [0]),
+            "placed and counted": placed([0]) | {"num_partitions": 1},
+            "placed from 1": placed([0], first=1),
+            "placed twice on a broker": placed([0, 0]),
+            "placed on an unknown broker": placed([9]),
+            "placed nowhere": placed([]),
+            "an unknown setting": {"settings": {"unknown": "1"}},
+            "a setting without a value": {"settings": {"retention.ms": None}},
+            "a setting twice": {"configs": [{"name": "retention.ms", "value": value} for value in "12"]},
+            "settings of Kafka 3": {"settings": {"message.format.version": "2.8-IV1"}},
+        }
+    ):
         create(label, new_topic(f"create-{len(peer.answers)}", **fields))
     create("only validated", new_topic("validated"), validate_only=True)
     create("twice", new_topic("twice"), new_topic("twice"), new_topic("once"))
@@ -87,18 +89,20 @@ def create_topics(peer: Peer) -> None:
 def change_topics(peer: Peer) -> None:
     """Adds partitions, and deletes topics."""
     topic_id = peer.create("change", 2)
-    for label, topic in labelled({
-        "fewer": {"count": 1},
-        "as many": {"count": 2},
-        "negative": {"count": -1},
-        "an unknown topic": {"name": "missing"},
-        "an invalid name": {"name": "a b"},
-        "too few places": {"count": 4, "assignments": [{"broker_ids": [0]}]},
-        "no places": {"assignments": []},
-        "an unknown broker": {"assignments": [{"broker_ids": [9]}]},
-        "placed": {"assignments": [{"broker_ids": [0]}]},
-        "more": {"count": 4},
-    }):
+    for label, topic in labelled(
+        {
+            "fewer": {"count": 1},
+            "as many": {"count": 2},
+            "negative": {"count": -1},
+            "an unknown topic": {"name": "missing"},
+            "an invalid name": {"name": "a b"},
+            "too few places": {"count": 4, "assignments": [{"broker_ids": [0]}]},
+            "no places": {"assignments": []},
+            "an unknown broker": {"assignments": [{"broker_ids": [9]}]},
+            "placed": {"assignments": [{"broker_ids": [0]}]},
+            "more": {"count": 4},
+        }
+    ):
         wanted = {"name": "change", "count": 3, "assignments": None} | topic
         peer.ask(label, "CreatePartitions", topics=[wanted], timeout_ms=30_000)
     more = {"name": "change", "count": 5, "assignments": None}

@@ -115,24 +115,28 @@ def invalid_calls(peer: Peer) -> None:
         producer = Producer(peer, f"invalid-{is_new}", is_new)
         for _ in range(3):
             producer.init()
-        for label, fields in labelled({
-            "an unknown id": {"transactional_id": "missing"},
-            "another producer": {"producer_id": producer.id + 500},
-            "an old epoch": {"producer_epoch": 0},
-            "a later epoch": {"producer_epoch": 9},
-        }):
+        for label, fields in labelled(
+            {
+                "an unknown id": {"transactional_id": "missing"},
+                "another producer": {"producer_id": producer.id + 500},
+                "an old epoch": {"producer_epoch": 0},
+                "a later epoch": {"producer_epoch": 9},
+            }
+        ):
             calls: dict[str, Callable[..., list[int]]] = {"Produce": producer.produce, "EndTxn": producer.end}
             calls["TxnOffsetCommit"] = producer.commit_offset
             if not is_new:
                 calls |= {"AddPartitionsToTxn": producer.add_partition, "AddOffsetsToTxn": producer.add_group}
             for api, call in calls.items():
                 peer.keep(f"{label}, new protocol {is_new}", api, call(**fields))
-    for label, fields in labelled({
-        "an id without an epoch": {"producer_id": producer.id},
-        "another producer": {"producer_id": producer.id + 500, "producer_epoch": 0},
-        "an old epoch": {"producer_id": producer.id, "producer_epoch": 0},
-        "its epoch": {"producer_id": producer.id, "producer_epoch": producer.epoch},
-    }):
+    for label, fields in labelled(
+        {
+            "an id without an epoch": {"producer_id": producer.id},
+            "another producer": {"producer_id": producer.id + 500, "producer_epoch": 0},
+            "an old epoch": {"producer_id": producer.id, "producer_epoch": 0},
+            "its epoch": {"producer_id": producer.id, "producer_epoch": producer.epoch},
+        }
+    ):
         peer.keep(label, "InitProducerId", producer.init(**fields))
     for topics in ([], [{"name": "missing", "partitions": [0]}], [{"name": producer.name, "partitions": [0, 9]}]):
         peer.keep(str(topics), "AddPartitionsToTxn", producer.add_partition(topics=topics))

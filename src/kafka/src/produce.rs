@@ -44,6 +44,11 @@ struct TopicWrite {
 }
 
 impl TopicWrite {
+    /// What the request has for the topic: its id or its name.
+    fn key(&self) -> &[u8] {
+        self.id.as_ref().map_or(self.name.as_bytes(), |id| id.as_bytes())
+    }
+
     /// Why one of the batches is refused before the broker sees it, if so.
     fn refuse(&self, batch: &[u8]) -> Option<Refusal> {
         const FORMAT_AT: usize = 16;
@@ -130,8 +135,8 @@ impl RefusedPartitions {
     const MAX: usize = 10_000;
 
     /// A hash stands for the topic, because a name that does not exist can be long.
-    fn key(topic: &str, partition: i32) -> (u32, i32) {
-        (crc32c::crc32c(topic.as_bytes()), partition)
+    fn key(topic: &[u8], partition: i32) -> (u32, i32) {
+        (crc32c::crc32c(topic), partition)
     }
 
     /// The producer and the first sequence of a batch.
@@ -140,13 +145,13 @@ impl RefusedPartitions {
     }
 
     /// Whether a batch comes after a refused one of its producer.
-    fn follows(&self, topic: &str, partition: i32, batch: &[u8]) -> bool {
+    fn follows(&self, topic: &[u8], partition: i32, batch: &[u8]) -> bool {
         let refused = (!self.0.is_empty()).then(|| self.0.get(&Self::key(topic, partition))).flatten();
         refused.zip(Self::stamp(batch)).is_some_and(|(last, next)| last.0 == next.0 && last.1 < next.1)
     }
 
     /// Notes whether a batch was refused.
-    fn note(&mut self, topic: &str, partition: i32, batch: &[u8], is_refused: bool) {
+    fn note(&mut self, topic: &[u8], partition: i32, batch: &[u8], is_refused: bool) {
         if self.0.len() >= Self::MAX {
             self.0.clear();
         }
@@ -244,7 +249,7 @@ async fn append(
                 topic_id: topic.id.as_ref().map_or(&[], |id| id.as_bytes()),
                 partition: *partition,
                 bytes: bytes.clone(),
-                may_start_anywhere: keeps_sequences && !refused.follows(&topic.name, *partition, bytes),
+                may_start_anywhere: keeps_sequences && !refused.follows(topic.key(), *partition, bytes),
             },
         )
     });
@@ -277,10 +282,11 @@ pub(crate) async fn produce(
     let mut outcome = |topic: &TopicWrite, partition: i32, batch: &[u8]| -> Result<Appended, Refusal> {
         let results = results.as_mut().map_err(|refusal| refusal.clone())?;
         if let Some(refusal) = topic.refuse(batch) {
+            refused.note(topic.key(), partition, batch, true);
             return Err(refusal);
         }
         let appended = results.next().expect("each batch has a result");
-        refused.note(&topic.name, partition, batch, appended.is_err());
+        refused.note(topic.key(), partition, batch, appended.is_err());
         appended.map_err(|error| refuse_batch(&*operations, header.version, (&topic.name, batch), &error))
     };
     let writes = Vec::from_iter(request.topics.into_iter().map(|topic| {
@@ -352,13 +358,13 @@ mod tests {
             })
         };
         let mut refused = RefusedPartitions::default();
-        refused.note("t", 0, &batch(4), true);
-        assert!(refused.follows("t", 0, &batch(5)));
-        assert!(!refused.follows("t", 1, &batch(5)), "another partition");
-        refused.note("t", 0, &batch(5), true);
-        assert!(!refused.follows("t", 0, &batch(4)));
-        assert!(!refused.follows("t", 0, &batch(5)), "the client has given up the first batch");
-        refused.note("t", 0, &batch(4), false);
-        assert!(!refused.follows("t", 0, &batch(6)));
+        refused.note(b"t", 0, &batch(4), true);
+        assert!(refused.follows(b"t", 0, &batch(5)));
+        assert!(!refused.follows(b"t", 1, &batch(5)), "another partition");
+        refused.note(b"t", 0, &batch(5), true);
+        assert!(!refused.follows(b"t", 0, &batch(4)));
+        assert!(!refused.follows(b"t", 0, &batch(5)), "the client has given up the first batch");
+        refused.note(b"t", 0, &batch(4), false);
+        assert!(!refused.follows(b"t", 0, &batch(6)));
     }
 }

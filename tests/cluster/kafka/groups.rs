@@ -1,13 +1,15 @@
 //! Classic groups beside Thalweg's own.
 
 use super::{Kafka, connect, start};
-use crate::harness::{Api, batch};
+use crate::harness::{Api, batch, refused, within};
 use bytes::Bytes;
 use kafka_wire::leave_group_request::MemberIdentity;
 use kafka_wire::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest};
+use thalweg_core::ErrorCode;
 use thalweg_core::group::classic::{ConsumerAssignment, ConsumerSubscription};
+use thalweg_proto::v1;
 use thalweg_tests::kafka::{code, codes, commit_request, heartbeat_request, join_request, sync_request};
 use thalweg_tests::kafka_message as message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -179,6 +181,13 @@ async fn a_classic_consumer_keeps_its_partition_while_a_member_of_the_other_prot
         let committed = kafka.call(9, &commit_request(("g", &id, generation), topic, 0, -2)).await.unwrap();
         assert_eq!(codes(&committed), [0; 0], "any partition and any offset");
     }
+    let offsets = vec![v1::OffsetToCommit { topic: "t".into(), offset: -2, ..Default::default() }];
+    let over_grpc = v1::CommitOffsetsRequest { group_id: "other".into(), offsets, ..Default::default() };
+    refused(
+        api.groups.clone().commit_offsets(over_grpc).await,
+        tonic::Code::InvalidArgument,
+        ErrorCode::InvalidRequest,
+    );
     let mut other = join_with_the_new_protocol();
     let joined = kafka.call(1, &other).await.unwrap();
     assert_eq!(joined.error_code, 0, "{joined:?}");
@@ -190,7 +199,8 @@ async fn a_classic_consumer_keeps_its_partition_while_a_member_of_the_other_prot
     dev.kill();
     dev.restart();
     let mut kafka = connect(&Api::connect(&dev).await).await;
-    assert_eq!(rejoin(&mut kafka, &mut id).await.1, 1);
+    let (generation, partitions) = rejoin(&mut kafka, &mut id).await;
+    assert_eq!(partitions, 1);
     for (name, wanted) in [("t", vec![86]), ("unread", vec![])] {
         let topics = vec![message!(OffsetDeleteRequestTopic {
             name: name.into(),
@@ -200,8 +210,25 @@ async fn a_classic_consumer_keeps_its_partition_while_a_member_of_the_other_prot
         let answer = kafka.call(0, &request).await.unwrap();
         assert_eq!((answer.error_code, codes(&answer)), (0, wanted), "{name}");
     }
-    other.member_epoch = -1;
-    assert_eq!(kafka.call(1, &other).await.unwrap().error_code, 0);
+    // The other member restarts before the classic one has noticed, and then leaves for good.
+    for member_epoch in [-1, 0, -1] {
+        other.member_epoch = member_epoch;
+        let answer = kafka.call(1, &other).await.unwrap();
+        assert_eq!(answer.error_code, 0);
+        assert!(answer.assignment.is_none_or(|assigned| assigned.topic_partitions.is_empty()));
+        let described = dev.cli(&["group", "describe", "g", "-o", "json"]).run().ok().text();
+        let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+        assert!(described["partitions"][0].to_string().contains(&id), "{described}");
+    }
+    dev.kill();
+    dev.restart();
+    let mut kafka = connect(&Api::connect(&dev).await).await;
+    within("the round begins again", async {
+        while kafka.call(4, &heartbeat_request(("g", &id, generation))).await.unwrap().error_code == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    })
+    .await;
     let (generation, partitions) = rejoin(&mut kafka, &mut id).await;
     assert_eq!((partitions, commit(&mut kafka, &id, generation, 0).await), (1, 0));
 }

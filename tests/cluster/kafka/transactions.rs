@@ -315,8 +315,7 @@ async fn a_batch_does_not_pass_a_refused_one_where_its_producer_is_unknown() {
     assert_eq!(producer.send("one").await, [code::INVALID_TXN_STATE]);
     producer.add("t").await;
     producer.sequence = 41;
-    let second = producer.next_batch("two");
-    assert_eq!(codes(&producer.kafka.call(9, &second).await.unwrap()), [code::NOT_LEADER_OR_FOLLOWER]);
+    assert_eq!(producer.send("two").await, [code::OUT_OF_ORDER_SEQUENCE_NUMBER]);
     producer.sequence = 40;
     producer.write("one").await;
     producer.write("two").await;

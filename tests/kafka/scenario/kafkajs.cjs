@@ -17,7 +17,7 @@ async function main() {
         () => console.log("wrote", topic, value),
         (error) => console.log("failed", topic, value, error.message),
       );
-      await setTimeout(100);
+      await setTimeout(1000);
     }
   }
 }

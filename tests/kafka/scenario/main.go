@@ -112,7 +112,7 @@ func main() {
 			} else {
 				fmt.Println("failed", topic, value, err)
 			}
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(time.Second)
 		}
 	}
 }

@@ -30,7 +30,7 @@ def write_for_ever(write):
                 say("wrote", topic, value)
             except Exception as error:  # noqa: BLE001
                 say("failed", topic, value, repr(error))
-            time.sleep(0.1)
+            time.sleep(1)
 
     threading.Thread(target=run, daemon=True).start()
 
@@ -76,7 +76,7 @@ async def aiokafka():
                 say("wrote", topic, value)
             except Exception as error:  # noqa: BLE001
                 say("failed", topic, value, repr(error))
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(1)
 
     async with (
         AIOKafkaProducer(bootstrap_servers=BOOTSTRAP, enable_idempotence=True) as producer,

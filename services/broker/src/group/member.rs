@@ -254,8 +254,8 @@ pub async fn fetch_offsets(
     if caller.protocol == Protocol::Kafka
         && !answer.offsets.iter().all(exists)
         && groups.forwarder.local.wait_for_current_metadata().await
+        && let Some(set_aside) = groups.forwarder.local.all_set_aside_topics().await
     {
-        let set_aside = groups.forwarder.local.set_aside_topics().await;
         answer.offsets.retain(|offset| exists(offset) || set_aside.contains_key(&offset.topic));
     }
     Ok((answer, charge))

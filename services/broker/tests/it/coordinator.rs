@@ -476,6 +476,9 @@ fn commit_changes(
             topic: world.topic(&topic).map(|(id, _)| id),
         };
         let change = match world.topic(&topic) {
+            _ if offset.offset < 0 => {
+                Err(Refusal::field(ErrorCode::InvalidRequest, "offset", "an offset is 0 or more"))
+            }
             Some((id, _)) => group.commit(&by, &topic, id, PartitionId(offset.partition), committed),
             None => Err(Refusal::field(ErrorCode::UnknownTopic, "topic", "no such topic")),
         };

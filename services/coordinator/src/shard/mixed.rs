@@ -2,8 +2,10 @@
 //! step waits for another member.
 
 use super::{ImageTopics, Now, Output, Shard, wire};
+use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::group::classic::{
     CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicRefusal, ConsumerAssignment, ConsumerSubscription,
     Generation, Join, Sender, existing,
@@ -117,10 +119,10 @@ impl Shard {
             if !fits(&sync.protocol_type, CONSUMER_PROTOCOL_TYPE) || !fits(&sync.protocol, &protocol) {
                 return Err(ClassicRefusal::InconsistentProtocol);
             }
-            let owned = wire::by_topic(state.current.owned.keys(), topics);
-            let named = owned.iter().filter(|one| !one.topic.is_empty());
-            let named = named.map(|one| (one.topic.as_str(), one.partitions.clone())).collect();
-            return Ok(ClassicReply { assignment: ConsumerAssignment::encode(&named), ..accepted(protocol) });
+            return Ok(ClassicReply {
+                assignment: encoded(state.current.owned.keys(), topics),
+                ..accepted(protocol)
+            });
         }
         let (group, next) = (self.group(id), self.group(id).next_step(&member));
         if next.is_none() && group.epoch == group.target_epoch && state.current.revoking.is_empty() {
@@ -179,7 +181,11 @@ impl Shard {
         out: &mut Output,
     ) {
         let fits = |generation: &_| Generation::bytes(generation) <= self.most_bytes(topics);
-        let Some(generation) = self.group(id).as_generation().filter(fits).map(Arc::new) else { return };
+        let Some(generation) =
+            self.group(id).as_generation(|held| encoded(held.iter(), topics)).filter(fits).map(Arc::new)
+        else {
+            return;
+        };
         let mut changes = vec![Change::Classic(Some(Arc::clone(&generation)))];
         changes.extend(
             self.group(id).removal_changes(&Vec::from_iter(generation.members.keys().cloned()), now.wall),
@@ -198,12 +204,20 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
-        let with_members = self.groups.iter().filter(|(_, entry)| !entry.group.members.is_empty());
-        for id in Vec::from_iter(with_members.map(|(id, _)| id.clone())) {
+        let lacks_round =
+            |group: &Group| group.classic.as_ref().is_some_and(|stored| stored.leader.is_none());
+        let changing = self
+            .groups
+            .iter()
+            .filter(|(_, entry)| !entry.group.members.is_empty() || lacks_round(&entry.group));
+        for id in Vec::from_iter(changing.map(|(id, _)| id.clone())) {
             let group = self.group(&id);
             let copies = Vec::from_iter(group.members.keys().filter(|_| group.classic.is_some()).cloned());
-            self.remove_members(&id, &copies, topics, now, out);
-            if !copies.is_empty() {
+            let needs_round = !copies.is_empty() || lacks_round(group);
+            if !group.members.is_empty() {
+                self.remove_members(&id, &copies, topics, now, out);
+            }
+            if needs_round {
                 self.with_classic(&id, topics, now, out, |classic, limits, effects| {
                     classic.begin_round(limits, now.mono, effects)
                 });
@@ -242,6 +256,13 @@ fn find(group: &Group, sender: Sender<'_>) -> Result<(MemberId, Arc<Member>), Cl
             Ok((id.clone(), Arc::clone(member)))
         }
     }
+}
+
+/// Encodes partitions as the assignment of a consumer.
+fn encoded<'a>(partitions: impl Iterator<Item = &'a TopicIdPartition>, topics: &dyn ImageTopics) -> Bytes {
+    let by_topic = wire::by_topic(partitions, topics);
+    let named = by_topic.iter().filter(|one| !one.topic.is_empty());
+    ConsumerAssignment::encode(&named.map(|one| (one.topic.as_str(), one.partitions.clone())).collect())
 }
 
 fn accepted(protocol: String) -> ClassicReply {

@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn invalid_calls_are_refused_with_the_field() {
-        assert_eq!(field(init(|request| request.transactional_id = "x".repeat(250))), "transactional_id");
+        assert_eq!(field(init(|request| request.transactional_id = "x".repeat(4_097))), "transactional_id");
         assert_eq!(field(init(|request| request.transactional_id.clear())), "transactional_id");
         assert_eq!(field(init(|request| request.transaction_timeout_ms = Some(0))), "transaction_timeout_ms");
         let too_long = field(init(|request| request.transaction_timeout_ms = Some(900_001)));

@@ -106,12 +106,11 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
             // During a round, the members have not agreed on a protocol.
             let has_protocol = group.protocol_type.is_empty() || group.state() == v1::GroupState::Stable;
             let member = |member: &v1::GroupMember| {
-                let bytes = match group.protocol_type.is_empty() || is_hidden(member) {
-                    _ if !has_protocol => Default::default(),
+                let (metadata, assignment) = match group.protocol_type.is_empty() || is_hidden(member) {
                     true => as_consumer(member).unwrap_or_default(),
                     false => (member.classic_metadata.clone(), member.classic_assignment.clone()),
                 };
-                classic_member(member, bytes)
+                classic_member(member, (if has_protocol { metadata } else { Bytes::new() }, assignment))
             };
             message!(DescribedGroup {
                 authorized_operations: authorized_operations(

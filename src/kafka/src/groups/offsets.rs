@@ -55,6 +55,8 @@ pub(crate) async fn commit_offsets(call: &Call, mut request: OffsetCommitRequest
         possible.map(|one| v1::OffsetToCommit {
             topic: topic.name.to_string(),
             partition: one.partition_index,
+            // The name may belong to another topic by the time the coordinator gets the offset.
+            topic_id: if by_id { topic.topic_id.as_bytes().to_vec().into() } else { Default::default() },
             offset: one.committed_offset,
             leader_epoch: known_epoch(one.committed_leader_epoch),
             metadata: or_empty(one.committed_metadata.as_ref()),

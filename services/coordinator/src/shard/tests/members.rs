@@ -336,7 +336,7 @@ fn errors_of_invalid_heartbeats_name_the_field() {
         refusal.field.unwrap()
     };
     assert_eq!(refused(&|beat| beat.group_id = String::new()), "group_id");
-    assert_eq!(refused(&|beat| beat.member_id = "x".repeat(250)), "member_id");
+    assert_eq!(refused(&|beat| beat.member_id = "x".repeat(4_097)), "member_id");
     assert_eq!(refused(&|beat| beat.instance_id = "\n".to_owned()), "instance_id");
     assert_eq!(refused(&|beat| beat.session_timeout_ms = Some(999)), "session_timeout_ms");
     assert_eq!(refused(&|beat| beat.rebalance_timeout_ms = Some(86_400_001)), "rebalance_timeout_ms");

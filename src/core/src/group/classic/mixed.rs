@@ -104,8 +104,13 @@ impl Group {
         names: &'a [Arc<str>],
         except: Option<&MemberId>,
     ) -> Option<&'a Arc<str>> {
-        let others = || self.members.iter().filter(|(id, member)| Some(*id) != except && member.is_classic());
-        names.iter().find(|name| others().all(|(_, member)| member.classic_protocols.contains(name)))
+        let mut common = BTreeSet::from_iter(names);
+        for (_, other) in
+            self.members.iter().filter(|(id, member)| Some(*id) != except && member.is_classic())
+        {
+            common = other.classic_protocols.iter().filter_map(|name| common.get(name).copied()).collect();
+        }
+        names.iter().find(|name| common.contains(name))
     }
 
     /// The change that notes the protocols of a classic member that has joined.
@@ -127,8 +132,9 @@ impl Group {
         (next != *current).then(|| Change::Current(id.clone(), Some(next)))
     }
 
-    /// The members as a generation, if all of them are classic. They have no assignments, so a round must follow.
-    pub fn as_generation(&self) -> Option<Generation> {
+    /// The members as a generation, if all of them are classic. It has no leader, because a round must follow.
+    /// `assignment` encodes the partitions that a member may still read.
+    pub fn as_generation(&self, assignment: impl Fn(&Partitions) -> Bytes) -> Option<Generation> {
         if !self.members.values().all(|member| member.is_classic()) {
             return None;
         }
@@ -140,7 +146,9 @@ impl Group {
             session_timeout_ms: millis(member.session_timeout),
             rebalance_timeout_ms: millis(member.rebalance_timeout),
             metadata: member.classic_metadata(),
-            assignment: Bytes::new(),
+            assignment: assignment(
+                &member.current.owned.keys().chain(member.current.revoking.keys()).copied().collect(),
+            ),
             reader: member.subscription.reader.clone(),
         };
         let protocols = &self.members.values().next()?.classic_protocols;

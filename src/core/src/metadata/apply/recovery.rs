@@ -9,7 +9,7 @@
 //! ```
 
 use super::partitions::{check_room, check_total};
-use super::topics::{check_topic_count, config_refusal, normalized};
+use super::topics::{check_level, check_topic_count, config_refusal, normalized};
 use super::{TopicChanges, find_changes, is_active_in, put_changes, rules};
 use crate::config::TopicConfig;
 use crate::metadata::command::{
@@ -83,7 +83,11 @@ fn refresh_config(image: &mut MetadataImage, newer: &RefreshedConfig, parted: Me
     };
     // The other history may have accepted keys of another version. Such a configuration is ignored as a
     // whole.
-    let Ok(config) = TopicConfig::resolve(&newer.overrides) else { return };
+    let (Ok(config), Ok(())) =
+        (TopicConfig::resolve(&newer.overrides), check_level(image, &newer.overrides, "configs"))
+    else {
+        return;
+    };
     let topic = TopicImage {
         overrides: Arc::new(newer.overrides.clone()),
         config: Arc::new(config),
@@ -178,6 +182,7 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
         Some(before) => before.as_ref().clone(),
         None => {
             let overrides = normalized(&command.overrides, "configs")?;
+            check_level(image, &overrides, "configs")?;
             let config =
                 TopicConfig::resolve(&overrides).map_err(|error| config_refusal(&error, "configs"))?;
             TopicImage {

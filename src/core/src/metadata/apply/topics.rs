@@ -128,7 +128,7 @@ pub(super) fn check_topic_count(image: &MetadataImage) -> Result<(), Refusal> {
 }
 
 /// Refuses the settings that older controllers refuse, while the cluster may have such controllers.
-fn check_level(image: &MetadataImage, settings: &Overrides, field: &str) -> Result<(), Refusal> {
+pub(super) fn check_level(image: &MetadataImage, settings: &Overrides, field: &str) -> Result<(), Refusal> {
     let is_too_new = |(key, value): &(&String, &String)| {
         image.feature_level < KAFKA_VALUES_LEVEL && config::needs_kafka_values(key, value)
     };
