@@ -1,4 +1,4 @@
-"""One scenario for eight of Kafka's clients, which run at the same time and are never restarted.
+"""One scenario for eight of Kafka's clients, which run at the same time and are restarted only where Kafka needs it.
 
 Each program gets its name and the brokers. It reads the topics in $READ in a group with its name, from the beginning,
 and writes to those in $WRITTEN for ever. It prints "read", "wrote" or "failed", the topic and the value of each record.
@@ -133,8 +133,10 @@ class Scenario:
         """A topic is deleted and created again. As on Kafka, a running consumer may skip some of its records."""
         self.cluster.run("topic delete recreated")
         self.cluster.run("topic create recreated")
-        # franz-go keeps the id of the old topic until it is told to forget it, on Kafka too.
-        self.clients = [client for client in self.clients if client.name != "franz-go"]
+        # These need a restart on Kafka 4.4 too: franz-go keeps the old topic's id, and librdkafka its leader epoch.
+        for client in self.clients:
+            if client.name.startswith(("franz-go", "librdkafka")):
+                client.start_again(signal.SIGTERM)
         self._wait(
             "recreated, all write",
             lambda client: any(value.rpartition("-")[0] == client.name for value in self._stored("recreated")),
