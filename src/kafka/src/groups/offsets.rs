@@ -60,7 +60,6 @@ pub(crate) async fn commit_offsets(call: &Call, mut request: OffsetCommitRequest
             offset: one.committed_offset,
             leader_epoch: known_epoch(one.committed_leader_epoch),
             metadata: or_empty(one.committed_metadata.as_ref()),
-            ..Default::default()
         })
     });
     // A client that has left its group may still send its id.
