@@ -74,8 +74,8 @@ pub const GROUPS: [GroupPlan; 2] = [
     GroupPlan { group: Group(1), name: "by-itself", auto: true },
 ];
 
-/// A group with Kafka's classic protocol.
-pub const CLASSIC_GROUP: GroupPlan = GroupPlan { group: Group(2), name: "classic", auto: false };
+/// A group with both of Kafka's protocols.
+pub const KAFKA_GROUP: GroupPlan = GroupPlan { group: Group(2), name: "kafka", auto: false };
 
 /// Returns all partitions, with consecutive numbers. A run without transactions does not have those of
 /// [`TRANSACTION_TOPICS`].

@@ -288,12 +288,10 @@ impl Work {
             ));
         }
         if let Some(brokers) = &kafka {
-            // While a topic is set aside, it has no offsets, and a classic member would start again.
-            let has_group = groups && !restores;
-            if has_group && first {
-                workload::watch_classic_group(&run_state, &bootstrap);
+            if groups && first {
+                workload::watch_kafka_group(&run_state, &bootstrap);
             }
-            others.extend(workload::kafka::start(&run_state, brokers, has_group, transactions));
+            others.extend(workload::kafka::start(&run_state, brokers, groups, transactions));
             let with_port =
                 |kafka: &String| Some(format!("{}:{}", kafka.rsplit_once(':')?.0, broker::HTTP_PORT));
             let brokers = brokers.iter().filter_map(with_port).collect();

@@ -14,7 +14,7 @@ pub mod transactions;
 
 pub use admin::{create_topics, restore_topics};
 pub use drain::drain;
-pub use group::{consume, settle, watch_classic_group};
+pub use group::{consume, settle, watch_kafka_group};
 pub use produce::produce;
 pub use read::{ask_ends, read};
 

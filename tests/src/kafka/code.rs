@@ -42,4 +42,5 @@ pub const MEMBER_ID_REQUIRED: i16 = 79;
 pub const INVALID_RECORD: i16 = 87;
 pub const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 pub const PRODUCER_FENCED: i16 = 90;
+pub const FENCED_MEMBER_EPOCH: i16 = 110;
 pub const TRANSACTION_ABORTABLE: i16 = 120;

@@ -11,7 +11,7 @@ mod unary;
 pub use settle::settle;
 
 use crate::checker::OffsetRead;
-use crate::run_state::{CLASSIC_GROUP, GROUPS, GroupPlan, Phase, RunState, partitions};
+use crate::run_state::{GROUPS, GroupPlan, KAFKA_GROUP, Phase, RunState, partitions};
 use crate::workload::api::Api;
 use member_slot::MemberSlot;
 use std::collections::BTreeMap;
@@ -36,10 +36,10 @@ pub fn consume(run_state: &Rc<RunState>, bootstrap: &[String], index: usize) {
     }
 }
 
-/// Has the checker look at the group with Kafka's classic protocol, and reads its offsets over gRPC.
-pub fn watch_classic_group(run_state: &Rc<RunState>, bootstrap: &[String]) {
-    run_state.history.borrow_mut().groups.groups.push((CLASSIC_GROUP.group, true));
-    tokio::task::spawn_local(look(Rc::clone(run_state), bootstrap.to_vec(), CLASSIC_GROUP));
+/// Has the checker look at the group of Kafka's clients, and reads its offsets over gRPC.
+pub fn watch_kafka_group(run_state: &Rc<RunState>, bootstrap: &[String]) {
+    run_state.history.borrow_mut().groups.groups.push((KAFKA_GROUP.group, true));
+    tokio::task::spawn_local(look(Rc::clone(run_state), bootstrap.to_vec(), KAFKA_GROUP));
 }
 
 /// Runs one member after another until the end of the run. After all faults have ended, the last member

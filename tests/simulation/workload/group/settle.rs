@@ -1,7 +1,7 @@
 //! After all faults have ended: every group must receive and commit all records, and become stable.
 
 use crate::checker::behind;
-use crate::run_state::{CLASSIC_GROUP, GROUPS, GroupPlan, Phase, RunState};
+use crate::run_state::{GROUPS, GroupPlan, KAFKA_GROUP, Phase, RunState};
 use crate::workload::api::{Api, deadline};
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ pub async fn settle(run_state: &Rc<RunState>, bootstrap: &[String]) {
             why.push(format!("group {} lacks {count} records of {} from {first} on", group.0, partition.0));
         }
         if why.is_empty() {
-            let has_classic = run_state.history.borrow().groups.groups.contains(&(CLASSIC_GROUP.group, true));
-            for group in GROUPS.into_iter().chain(has_classic.then_some(CLASSIC_GROUP)) {
+            let has_kafka = run_state.history.borrow().groups.groups.contains(&(KAFKA_GROUP.group, true));
+            for group in GROUPS.into_iter().chain(has_kafka.then_some(KAFKA_GROUP)) {
                 why.extend(unsettled(run_state, &api, group).await);
             }
         }

@@ -1,20 +1,17 @@
 //! Clients with Kafka's protocol: idempotent producers with several batches in flight, readers that leave out
-//! aborted records themselves, and members of a classic group. They act as the Java client does.
+//! aborted records themselves, and members of a group. They act as the Java client does.
+
+mod group;
 
 use super::read::View;
 use super::{decode, encode};
-use crate::checker::{Hold, Partition, Poll, Promise, Value};
+use crate::checker::{Partition, Poll, Promise, Value};
 use crate::credentials::ADMIN_TOKEN;
 use crate::dice::Dice;
 use crate::net;
-use crate::run_state::{CLASSIC_GROUP, Phase, RunState, partitions};
-use bytes::Bytes;
+use crate::run_state::{Phase, RunState, partitions};
 use kafka_wire::fetch_response::PartitionData;
-use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_wire::{
-    InitProducerIdRequest, LeaveGroupRequest, MetadataRequest, OffsetFetchRequest, ProduceRequest,
-    RequestResponsePair,
-};
+use kafka_wire::{InitProducerIdRequest, MetadataRequest, ProduceRequest, RequestResponsePair};
 use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -246,146 +243,6 @@ impl Client {
                 }
             }
         }
-    }
-
-    /// Runs one member of the classic group after another. The last one stays.
-    async fn consume(mut self) {
-        self.run_state.reached(Phase::Faults).await;
-        let reader = |_| Client {
-            run_state: Rc::clone(&self.run_state),
-            dice: self.run_state.dice(),
-            brokers: self.brokers.clone(),
-            connection: None,
-        };
-        let mut readers = Vec::from_iter(partitions().map(reader));
-        while self.run_state.phase() < Phase::Done {
-            let (mut member, end) = (
-                String::new(),
-                Instant::now() + self.dice.time(Duration::from_secs(8), Duration::from_secs(70)),
-            );
-            while self.stays(end) {
-                if let Some((generation, assigned)) = self.join(&mut member).await {
-                    self.work((CLASSIC_GROUP.name, &member, generation), &assigned, &mut readers, end).await;
-                } else {
-                    sleep(RETRY_PAUSE).await;
-                }
-            }
-            // The others end like a killed process.
-            if self.dice.chance(50) {
-                self.call(
-                    2,
-                    &kafka_message!(LeaveGroupRequest {
-                        group_id: CLASSIC_GROUP.name.into(),
-                        member_id: member.into()
-                    }),
-                )
-                .await;
-            }
-        }
-    }
-
-    fn stays(&self, end: Instant) -> bool {
-        let phase = self.run_state.phase();
-        phase < Phase::Done && (Instant::now() < end || phase >= Phase::Finish)
-    }
-
-    /// Takes part in a round. Returns the generation, and the numbers of the member's partitions.
-    async fn join(&mut self, member: &mut String) -> Option<(i32, Bytes)> {
-        let joined = self.call(9, &kafka::join_request(CLASSIC_GROUP.name, member)).await?;
-        match joined.error_code {
-            0 | code::MEMBER_ID_REQUIRED => *member = joined.member_id.to_string(),
-            code::UNKNOWN_MEMBER_ID => member.clear(),
-            code => assert!(
-                [code::COORDINATOR_NOT_AVAILABLE, code::REBALANCE_IN_PROGRESS].contains(&code),
-                "a member gives up after the code {code}"
-            ),
-        }
-        if joined.error_code != 0 {
-            return None;
-        }
-        let count = joined.members.len();
-        let assignments = joined.members.iter().enumerate().map(|(at, one)| {
-            (&*one.member_id, (0..).take(partitions().count()).skip(at).step_by(count).collect())
-        });
-        let who = (CLASSIC_GROUP.name, &**member, joined.generation_id);
-        let synced = self.call(5, &kafka::sync_request(who, assignments.collect())).await?;
-        assert!(
-            [0, 15, 22, 25, 27].contains(&synced.error_code),
-            "a member gives up after the code {}",
-            synced.error_code
-        );
-        (synced.error_code == 0).then_some((joined.generation_id, synced.assignment))
-    }
-
-    /// Reads and commits the assigned partitions until the generation or the member ends.
-    async fn work(&mut self, who: (&str, &str, i32), assigned: &[u8], readers: &mut [Client], end: Instant) {
-        let (run_state, all) = (Rc::clone(&self.run_state), Vec::from_iter(partitions()));
-        let (process, mut holds) = (run_state.process(), Vec::new());
-        for place in assigned.iter().map(|number| all[usize::from(*number)]) {
-            // A member that cannot reach the coordinator reads on. Generations begin again in an empty group.
-            let (session, from, group) = (run_state.session(), run_state.now(), CLASSIC_GROUP.group);
-            let hold = Hold {
-                group,
-                process,
-                session,
-                partition: place.0,
-                epoch: None,
-                start: None,
-                from,
-                until: None,
-                punctual: false,
-            };
-            holds.push((place, session, run_state.history.borrow_mut().groups.hold(hold), None));
-        }
-        for turn in 0.. {
-            let beat = self.call(4, &kafka::heartbeat_request(who)).await;
-            if beat.is_none_or(|beat| beat.error_code != 0) || !self.stays(end) {
-                break;
-            }
-            let count = holds.len().max(1);
-            let Some((place, session, hold, position)) = holds.get_mut(turn % count) else {
-                sleep(Duration::from_secs(1)).await;
-                continue;
-            };
-            let Some(position) = position else {
-                *position = self.committed(*place).await;
-                position.iter().for_each(|start| run_state.history.borrow_mut().groups.begins(*hold, *start));
-                continue;
-            };
-            let fetched = timeout(
-                Duration::from_secs(3),
-                readers[place.0.0 as usize].fetch(*place, position, View::Plain),
-            )
-            .await;
-            let Some(records) = fetched.ok().flatten().filter(|records| !records.is_empty()) else {
-                continue;
-            };
-            let poll = Poll { process, session: *session, partition: place.0, at: run_state.now(), records };
-            run_state.history.borrow_mut().polls.push(poll);
-            let commit = run_state.history.borrow_mut().groups.commit(*hold, *position, run_state.now());
-            match self.call(9, &kafka::commit_request(who, place.1, place.2, *position)).await {
-                Some(answer) if answer.topics[0].partitions[0].error_code == 0 => {
-                    run_state.history.borrow_mut().groups.committed(commit, run_state.now())
-                }
-                // A commit of unknown outcome could overtake the next one of the same generation.
-                _ => break,
-            }
-        }
-        for (_, _, hold, _) in holds {
-            run_state.history.borrow_mut().groups.ends(hold, run_state.now());
-        }
-    }
-
-    /// Where the group continues in a partition.
-    async fn committed(&mut self, (_, topic, index): Place) -> Option<i64> {
-        let wanted =
-            kafka_message!(OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![index] });
-        let request = kafka_message!(OffsetFetchRequest {
-            group_id: CLASSIC_GROUP.name.into(),
-            topics: Some(vec![wanted])
-        });
-        let found = self.call(7, &request).await?.topics.remove(0).partitions.remove(0);
-        (found.error_code == 0).then_some(found.committed_offset.max(0))
     }
 }
 
