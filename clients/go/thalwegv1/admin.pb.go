@@ -3406,9 +3406,11 @@ type SetAsideData struct {
 	// The path of the folder on the broker.
 	Path string `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
 	// The size of the segments in the folder, in bytes.
-	LogBytes      uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LogBytes uint64 `protobuf:"varint,6,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	// Whether the folder is only a copy of records that an unclean election has removed from the partition.
+	RemovedRecords bool `protobuf:"varint,7,opt,name=removed_records,json=removedRecords,proto3" json:"removed_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SetAsideData) Reset() {
@@ -3481,6 +3483,13 @@ func (x *SetAsideData) GetLogBytes() uint64 {
 		return x.LogBytes
 	}
 	return 0
+}
+
+func (x *SetAsideData) GetRemovedRecords() bool {
+	if x != nil {
+		return x.RemovedRecords
+	}
+	return false
 }
 
 // The topics to restore.
@@ -3994,14 +4003,15 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x10metadata_version\x18\x03 \x01(\x04R\x0fmetadataVersion\"\x15\n" +
 	"\x13ListSetAsideRequest\"D\n" +
 	"\x14ListSetAsideResponse\x12,\n" +
-	"\x04data\x18\x01 \x03(\v2\x18.thalweg.v1.SetAsideDataR\x04data\"\xab\x01\n" +
+	"\x04data\x18\x01 \x03(\v2\x18.thalweg.v1.SetAsideDataR\x04data\"\xd4\x01\n" +
 	"\fSetAsideData\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x1b\n" +
 	"\tbroker_id\x18\x04 \x01(\x05R\bbrokerId\x12\x12\n" +
 	"\x04path\x18\x05 \x01(\tR\x04path\x12\x1b\n" +
-	"\tlog_bytes\x18\x06 \x01(\x04R\blogBytes\"t\n" +
+	"\tlog_bytes\x18\x06 \x01(\x04R\blogBytes\x12'\n" +
+	"\x0fremoved_records\x18\a \x01(\bR\x0eremovedRecords\"t\n" +
 	"\x16RestoreSetAsideRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x19\n" +
 	"\bnew_name\x18\x02 \x01(\tR\anewName\x12'\n" +

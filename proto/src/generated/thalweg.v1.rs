@@ -5601,6 +5601,9 @@ pub struct SetAsideData {
     /// The size of the segments in the folder, in bytes.
     #[prost(uint64, tag = "6")]
     pub log_bytes: u64,
+    /// Whether the folder is only a copy of records that an unclean election has removed from the partition.
+    #[prost(bool, tag = "7")]
+    pub removed_records: bool,
 }
 /// The topics to restore.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

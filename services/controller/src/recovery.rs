@@ -262,6 +262,8 @@ impl Recoveries {
                     broker_id: broker.get(),
                     path: partition.path.clone(),
                     log_bytes: partition.log_bytes,
+                    // Only such a copy has replicas without the version of their metadata.
+                    removed_records: topic.known_at.get() == 0 && !partition.replicas.is_empty(),
                 }));
             }
         }

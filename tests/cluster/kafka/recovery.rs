@@ -1,7 +1,7 @@
 //! Clients go on after damage, compaction, lost metadata and forgotten producers.
 
 use super::{Kafka, connect, start};
-use crate::harness::{Api, Dev, batch, stamped, within};
+use crate::harness::{Api, Cluster, Dev, Setup, batch, eventually, stamped, within};
 use bytes::Bytes;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::metadata_request::MetadataRequestTopic;
@@ -139,4 +139,29 @@ async fn a_topic_that_is_set_aside_is_unavailable_and_keeps_its_offsets() {
     assert_eq!(committed.await, 1);
     dev.cli(&["cluster", "set-aside", "restore"]).run().ok();
     assert_eq!(dev.cli(&["consume", "t", "--group", "g", "--until-end"]).run().ok().text(), "b\n");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_copy_of_records_that_an_unclean_election_removed_does_not_keep_a_deleted_topic() {
+    let setup = Setup { broker_flags: vec!["--kafka-listen", "127.0.0.1:0"], ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
+    cluster.cli(&["topic", "create", "t", "--replication-factor", "2"]).run().ok();
+    cluster.cli(&["topic", "reassign", "t", "--partition", "0", "--replicas", "3,2", "--wait"]).run().ok();
+    cluster.broker(2).kill();
+    cluster.await_topic("t", "in sync on broker 3 alone", |partitions| partitions[0].isr == [3]);
+    cluster.cli(&["produce", "t"]).input("lost\n").run().ok();
+    cluster.broker(3).stop();
+    cluster.broker(2).start();
+    cluster.await_topic("t", "without a leader", |partitions| partitions[0].leader < 0);
+    cluster.cli(&["topic", "elect-leaders", "t", "--partition", "0", "--unclean"]).run().ok();
+    cluster.broker(3).start();
+    eventually("broker 3 has set the record aside", || {
+        cluster.cli(&["cluster", "set-aside"]).run().ok().text().contains("t-0").then_some(())
+    });
+    cluster.cli_at(1, &["topic", "delete", "t"]).run().ok();
+    let topics = Some(vec![message!(MetadataRequestTopic { name: Some("t".into()) })]);
+    let answer =
+        connect(&cluster.api(1).await).await.call(13, &message!(MetadataRequest { topics: topics })).await;
+    assert_eq!(codes(&answer.unwrap()), [code::UNKNOWN_TOPIC_OR_PARTITION]);
 }

@@ -55,7 +55,10 @@ impl Local {
             && let Ok(answer) = self.controller.list_set_aside(v1::ListSetAsideRequest {}, within).await
         {
             let now = Instant::now();
-            let others = answer.data.into_iter().filter(|one| one.broker_id != self.engine.me.get());
+            let others = answer
+                .data
+                .into_iter()
+                .filter(|one| one.broker_id != self.engine.me.get() && !one.removed_records);
             let others =
                 others.filter_map(|one| Some(((one.topic, one.topic_id.parse().ok()?, one.partition), now)));
             found.elsewhere.extend(others);

@@ -553,20 +553,22 @@ class ListSetAsideResponse(_message.Message):
     def __init__(self, data: _Optional[_Iterable[_Union[SetAsideData, _Mapping]]] = ...) -> None: ...
 
 class SetAsideData(_message.Message):
-    __slots__ = ("topic", "topic_id", "partition", "broker_id", "path", "log_bytes")
+    __slots__ = ("topic", "topic_id", "partition", "broker_id", "path", "log_bytes", "removed_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     BROKER_ID_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: str
     partition: int
     broker_id: int
     path: str
     log_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition: _Optional[int] = ..., broker_id: _Optional[int] = ..., path: _Optional[str] = ..., log_bytes: _Optional[int] = ...) -> None: ...
+    removed_records: bool
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition: _Optional[int] = ..., broker_id: _Optional[int] = ..., path: _Optional[str] = ..., log_bytes: _Optional[int] = ..., removed_records: bool = ...) -> None: ...
 
 class RestoreSetAsideRequest(_message.Message):
     __slots__ = ("topics", "new_name", "without_missing")
