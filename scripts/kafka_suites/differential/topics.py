@@ -182,6 +182,7 @@ def alter_settings(peer: Peer) -> None:
     alter("an unknown topic", (SET, "retention.ms", "1"), name="missing")
     alter("remove a broker's throttle", (DELETE, "leader.replication.throttled.rate", None), kind=BROKER, name="0")
     alter("set a broker's throttle", (SET, "leader.replication.throttled.rate", "1000000"), kind=BROKER, name="0")
+    alter("set a group's session", (SET, "consumer.session.timeout.ms", "50000"), kind=GROUP, name="altered")
     alter("an unknown kind", kind=9)
     resource = {"resource_type": TOPIC, "resource_name": "alter", "configs": [{"name": "segment.ms", "value": "7"}]}
     for api in ("IncrementalAlterConfigs", "AlterConfigs"):

@@ -7,7 +7,7 @@ from typing import Any
 from servers import wait_until
 
 from .batches import TRANSACTIONAL, batch, describe
-from .groups import IDS, commit, committed
+from .groups import IDS, commit, committed, deletion
 from .peer import Peer, codes, labelled
 from .records import offsets, read, write
 from .wire import Message
@@ -169,6 +169,7 @@ def open_transaction(peer: Peer) -> None:
         answer = peer.call("ListTransactions", **{"producer_id_filters": [producer.id]} | filters)
         peer.keep(str(filters), "ListTransactions", answer)
     peer.ask("inside it", "DeleteRecords", topics=[{"name": "open", "partitions": [{"offset": 1}]}], timeout_ms=9_000)
+    peer.ask("inside it", "OffsetDelete", **deletion("open", "open"))
 
 
 def random_transactions(peer: Peer, seed: int) -> None:

@@ -236,6 +236,9 @@ async fn alter_all(
             (BROKER, _) if changes().all(|(operation, ..)| *operation == DELETE) => {
                 call.operations.check(Operation::AlterConfigs, Resource::CLUSTER)
             }
+            (GROUP, _) => {
+                invalid("a group has no settings; all groups have those of the coordinators' flags")
+            }
             _ => invalid(
                 "only the settings of topics can be changed; a broker has its settings from its flags",
             ),
