@@ -134,9 +134,9 @@ class Scenario:
         self.cluster.run("topic delete recreated")
         self.cluster.run("topic create recreated")
         # These need a restart on Kafka 4.4 too: franz-go keeps the old topic's id, and librdkafka its leader epoch.
-        for client in self.clients:
-            if client.name.startswith(("franz-go", "librdkafka")):
-                client.start_again(signal.SIGTERM)
+        stuck = [client for client in self.clients if client.name.startswith(("franz-go", "librdkafka"))]
+        for client in stuck:
+            client.start_again(signal.SIGTERM)
         self._wait(
             "recreated, all write",
             lambda client: any(value.rpartition("-")[0] == client.name for value in self._stored("recreated")),
@@ -145,6 +145,8 @@ class Scenario:
             "recreated, all read",
             lambda client: set(self._stored("recreated")).intersection(values(client, "read", "recreated")),
         )
+        # The restart has emptied their logs.
+        self.clients = [client for client in self.clients if client not in stuck]
         self._go_on("recreated")
 
 
