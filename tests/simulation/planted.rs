@@ -45,12 +45,13 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::MarkerBeforeDecision => 24,
-        Bug::CommitBeforeDurable | Bug::WriteWithoutJoining => 17,
+        Bug::CommitBeforeDurable => 19,
+        Bug::WriteWithoutJoining => 18,
+        Bug::MarkerBeforeDecision => 10,
+        Bug::NextMarkerDecides => 9,
         Bug::UnfencedOwner => 7,
-        Bug::NextMarkerDecides => 6,
-        Bug::AckBeforeSync => 4,
-        Bug::HighWatermarkAhead | Bug::MoveBeforeGivenBack => 3,
+        Bug::AckBeforeSync | Bug::MoveBeforeGivenBack => 4,
+        Bug::HighWatermarkAhead => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
         | Bug::TrustsAbortIndex

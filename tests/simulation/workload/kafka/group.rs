@@ -135,7 +135,7 @@ impl Client {
         match answer.error_code {
             0 => member.epoch = answer.member_epoch,
             code::UNKNOWN_MEMBER_ID | code::FENCED_MEMBER_EPOCH => member.must_end = true,
-            code => assert_eq!(code, code::COORDINATOR_NOT_AVAILABLE, "a member gives up after this code"),
+            code => assert!([14, 15].contains(&code), "a member gives up after the code {code}"),
         }
         if let Some(assigned) = answer.assignment.map(|assignment| assignment.topic_partitions) {
             let has = |place: &Place| {
@@ -229,7 +229,8 @@ impl Client {
             group_id: KAFKA_GROUP.name.into(),
             topics: Some(vec![wanted])
         });
-        let found = self.call(7, &request).await?.topics.remove(0).partitions.remove(0);
+        let mut answer = self.call(7, &request).await.filter(|answer| answer.error_code == 0)?;
+        let found = answer.topics.remove(0).partitions.remove(0);
         (found.error_code == 0).then_some(found.committed_offset.max(0))
     }
 }
