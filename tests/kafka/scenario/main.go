@@ -41,9 +41,13 @@ func withKafkaGo() write {
 	reader := kafka.NewReader(kafka.ReaderConfig{Brokers: brokers, GroupID: name, GroupTopics: topics})
 	go func() {
 		for {
-			if message, err := reader.ReadMessage(ctx); err == nil {
+			// ReadMessage would drop a record whose commit fails, and a later commit would pass it.
+			message, err := reader.FetchMessage(ctx)
+			if err == nil {
 				read(message.Topic, message.Value)
-			} else {
+				err = reader.CommitMessages(ctx, message)
+			}
+			if err != nil {
 				log.Print(err)
 			}
 		}
