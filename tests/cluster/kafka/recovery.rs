@@ -155,6 +155,9 @@ async fn a_copy_of_records_that_an_unclean_election_removed_does_not_keep_a_dele
     cluster.broker(2).start();
     cluster.await_topic("t", "without a leader", |partitions| partitions[0].leader < 0);
     cluster.cli(&["topic", "elect-leaders", "t", "--partition", "0", "--unclean"]).run().ok();
+    // Until broker 2 has written a record, it could still copy the lost one.
+    cluster.await_topic("t", "led by broker 2", |partitions| partitions[0].leader == 2);
+    cluster.cli(&["produce", "t"]).input("new\n").run().ok();
     cluster.broker(3).start();
     eventually("broker 3 has set the record aside", || {
         cluster.cli(&["cluster", "set-aside"]).run().ok().text().contains("t-0").then_some(())
