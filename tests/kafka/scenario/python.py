@@ -37,12 +37,19 @@ def write_for_ever(write):
 
 def kafka_python():
     from kafka import KafkaConsumer, KafkaProducer
+    from kafka.errors import KafkaConnectionError
 
     servers = BOOTSTRAP.split(",")
     producer = KafkaProducer(bootstrap_servers=servers)
     write_for_ever(lambda topic, value: producer.send(topic, value).get())
-    for record in KafkaConsumer(*READ, bootstrap_servers=servers, group_id=NAME, auto_offset_reset="earliest"):
-        say("read", record.topic, record.value.decode().strip())
+    consumer = KafkaConsumer(*READ, bootstrap_servers=servers, group_id=NAME, auto_offset_reset="earliest")
+    while True:
+        try:
+            record = next(consumer)
+            say("read", record.topic, record.value.decode().strip())
+        except KafkaConnectionError as error:
+            # This client can pass on that a stopped broker has refused its connection.
+            say(error)
 
 
 def librdkafka(protocol):
