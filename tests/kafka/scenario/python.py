@@ -36,8 +36,7 @@ def write_for_ever(write):
 
 
 def kafka_python():
-    from kafka import KafkaConsumer, KafkaProducer
-    from kafka.errors import KafkaConnectionError
+    from kafka import KafkaConsumer, KafkaProducer, errors
 
     servers = BOOTSTRAP.split(",")
     producer = KafkaProducer(bootstrap_servers=servers)
@@ -47,7 +46,7 @@ def kafka_python():
         try:
             record = next(consumer)
             say("read", record.topic, record.value.decode().strip())
-        except KafkaConnectionError as error:
+        except errors.KafkaConnectionError as error:
             # This client can pass on that a stopped broker has refused its connection.
             say(error)
 
