@@ -17,11 +17,12 @@ NOT_READY = {14, 15, 16, 51}
 # Fields that describe the machine or the wording, or that count what is not specified.
 IGNORED = re.compile(
     r"throttle_time_ms|\w*error_message|host|port|cluster_id|log_dir|total_bytes|usable_bytes|documentation"
-    r"|heartbeat_interval_ms|session_id|last_timestamp|coordinator_epoch|last_\w+_timestamp|replica_directory_id"
+    r"|heartbeat_interval_ms|session_id|last_timestamp|coordinator_epoch|replica_directory_id"
 )
 # Fields of which only the sign is specified.
 COUNTERS = re.compile(
     r"producer_id|generation_id|member_epoch|group_epoch|assignment_epoch|log_append_time_ms|transaction_start_time_ms"
+    r"|last_\w+_timestamp"
 )
 # The fields by which the entries of a list are matched. Their order is not specified.
 KEYS = [

@@ -136,14 +136,14 @@ def settings(peer: Peer) -> None:
     defaults = [one for one in described["configs"] if one["name"] not in of_this_kafka]
     peer.keep("defaults", "DescribeConfigs", defaults)
     wanted: dict[str, tuple[str, str]] = {}
-    for key in sorted({one["name"] for one in described["configs"]} - {"write.caching"}):
+    for key in sorted({one["name"] for one in described["configs"]}):
         for index, value in enumerate(NUMBERS + TEXTS + POLICIES * (key == "cleanup.policy")):
             wanted[f"{key}-{index}"] = key, value
     topics = [new_topic(name, {key: value}) for name, (key, value) in wanted.items()]
     for result in peer.call("CreateTopics", topics=topics, validate_only=True, timeout_ms=30_000)["topics"]:
         key, value = wanted[result["name"]]
         peer.keep(f"{key}={value}", "CreateTopics", result["error_code"])
-    copied = {one["name"]: one["value"] for one in defaults if one["name"] != "write.caching"}
+    copied = {one["name"]: one["value"] for one in defaults}
     peer.create("copied", settings=copied)
     peer.keep("all defaults set", "DescribeConfigs", settings_of(peer, "copied"))
     for keys in (["retention.ms", "unknown"], ["retention.ms"] * 2):
@@ -152,6 +152,9 @@ def settings(peer: Peer) -> None:
     for kind, name in (TOPIC, "missing"), (TOPIC, "a b"), (TOPIC, ""), (BROKER, "9"), (BROKER, "x"), (GROUP, "g"):
         resources = [{"resource_type": kind, "resource_name": name, "configuration_keys": ["unknown"]}]
         peer.ask(f"resource {kind} {name!r}", "DescribeConfigs", resources=resources)
+    of_group = {"resource_type": GROUP, "resource_name": "g", "configuration_keys": None}
+    [described] = peer.call("DescribeConfigs", resources=[of_group])["results"]
+    peer.keep("a group has settings", "DescribeConfigs", bool(described["configs"]))
 
 
 def alter_settings(peer: Peer) -> None:
@@ -240,11 +243,17 @@ def metadata(peer: Peer) -> None:
         peer.ask_all(label, "AlterReplicaLogDirs", dirs=[{"path": path, "topics": topics}])
     for name in ("__cluster_metadata", "meta-a"):
         answer = peer.call("DescribeQuorum", topics=[{"topic_name": name, "partitions": [{"partition_index": 0}]}])
-        voters = [len(one["current_voters"]) for topic in answer["topics"] for one in topic["partitions"]]
-        peer.keep(name, "DescribeQuorum", {"codes": list(codes(answer)), "voters": voters})
+        voters = [voter for topic in answer["topics"] for one in topic["partitions"] for voter in one["current_voters"]]
+        # The ids and the offsets are those of each cluster.
+        times = [{name: value for name, value in voter.items() if name.endswith("timestamp")} for voter in voters]
+        listeners = [node["listeners"] for node in answer["nodes"]]
+        peer.keep(name, "DescribeQuorum", {"codes": list(codes(answer)), "voters": times, "listeners": listeners})
     for name in ("client", "a b"):
         answer = peer.call("ApiVersions", client_software_name=name, client_software_version="1")
         peer.keep(f"software {name}", "ApiVersions", answer["error_code"])
+    answer = peer.call("ApiVersions", client_software_name="client", client_software_version="1")
+    levels = {one["name"]: one["max_version_level"] for one in answer["finalized_features"]}
+    peer.keep("features", "ApiVersions", levels)
 
 
 def replicas(peer: Peer) -> None:
@@ -268,6 +277,9 @@ def replicas(peer: Peer) -> None:
     named = [{"topic": "replicas", "partitions": [0, 9]}, {"topic": "missing", "partitions": [0]}]
     for kind in (0, 1):
         peer.ask_all(f"type {kind}", "ElectLeaders", election_type=kind, topic_partitions=named)
+        [result] = peer.call("ElectLeaders", election_type=kind, topic_partitions=named[:1])["replica_election_results"]
+        explained = [bool(one["error_message"]) for one in result["partition_result"]]
+        peer.keep(f"type {kind} has messages", "ElectLeaders", explained)
         peer.ask(f"type {kind} of none", "ElectLeaders", election_type=kind, topic_partitions=[])
         answer = peer.call("ElectLeaders", election_type=kind, topic_partitions=None)
         peer.keep(f"type {kind} of all", "ElectLeaders", list(codes(answer)))

@@ -59,7 +59,7 @@ def unpack(form: str, data: io.BytesIO) -> Any:
 
 
 class Codec:
-    """Encodes and decodes one message in one version. Tagged fields are not sent, and are skipped."""
+    """Encodes and decodes one message in one version. Tagged fields are not sent."""
 
     def __init__(self, name: str, version: int) -> None:
         self.definition, self.version = definitions()[name], version
@@ -112,9 +112,10 @@ class Codec:
         """Decodes the message, or the part of it that the field `parent` defines."""
         fields = self._fields(parent or self.definition)
         message = {name_of(one): self._decode_value(one, one["type"], data) for one in fields}
+        tagged = {one["tag"]: one for one in self._all_fields(parent or self.definition) if "tag" in one}
         for _ in range(read_varint(data) if self.is_flexible else 0):
-            read_varint(data)
-            data.read(read_varint(data))
+            field, value = tagged[read_varint(data)], io.BytesIO(data.read(read_varint(data)))
+            message[name_of(field)] = self._decode_value(field, field["type"], value)
         return message
 
     def _decode_value(self, field: Message, kind: str, data: io.BytesIO) -> Any:

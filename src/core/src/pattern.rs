@@ -3,11 +3,27 @@
 /// Rewrites a pattern so that the crate `regex` reads it as RE2 does. That crate lacks `\Q...\E`, refuses a brace
 /// that begins no repetition, and gives a meaning to `\<`, `\>` and, in a class, to `[`, `&&`, `--` and `~~`.
 pub fn from_re2(pattern: &str) -> String {
+    rewrite(pattern).0
+}
+
+/// Whether a pattern repeats a repetition, as `a**` does. RE2 refuses that, and the crate `regex` accepts it.
+pub fn repeats_a_repetition(pattern: &str) -> bool {
+    rewrite(pattern).1
+}
+
+/// Returns the results of [`from_re2`] and [`repeats_a_repetition`].
+fn rewrite(pattern: &str) -> (String, bool) {
+    // The number of operators for repetition in a row, and whether one was too many.
+    let (mut operators, mut repeats) = (0, false);
     let (mut rest, mut out) = (pattern, String::with_capacity(pattern.len()));
     // Where the open class begins in `out`, behind its `[` or `[^`.
     let mut class: Option<usize> = None;
     while let Some(next) = rest.chars().next() {
         let after = &rest[next.len_utf8()..];
+        let is_operator = matches!(next, '*' | '+' | '?') || (next == '{' && is_repetition(after));
+        operators = if is_operator && class.is_none() { operators + 1 } else { 0 };
+        // A `?` behind an operator makes it lazy.
+        repeats |= operators > 1 + usize::from(next == '?');
         // How many bytes stay as they are. With 0, the next character stands for itself.
         let kept = match next {
             '\\' if class.is_none() && after.starts_with('Q') => {
@@ -32,6 +48,7 @@ pub fn from_re2(pattern: &str) -> String {
             '[' | ']' | '&' | '~' if class.is_some() => 0,
             '-' if class.is_some() && out.ends_with('-') => 0,
             '{' if class.is_none() && !is_repetition(after) => 0,
+            '{' if class.is_none() => through(rest, "}"),
             _ => next.len_utf8(),
         };
         match kept {
@@ -40,7 +57,7 @@ pub fn from_re2(pattern: &str) -> String {
         }
         rest = &rest[kept.max(next.len_utf8())..];
     }
-    out
+    (out, repeats)
 }
 
 /// The bytes of `text` up to and including `end`, or all.
@@ -68,6 +85,13 @@ fn put_literal(out: &mut String, character: char) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_two_operators_in_a_row_repeat_a_repetition() {
+        assert!(["a**", "a+*", "a*??", "a{2}{3}", "a{2,}+"].into_iter().all(repeats_a_repetition));
+        let valid = ["a*?", "a{2}?", "(a*)*", "[**]+", r"\**", r"\Q**\E*", "(?i)a??", "a*{x"];
+        assert!(!valid.into_iter().any(repeats_a_repetition));
+    }
 
     #[test]
     fn only_what_the_crate_reads_differently_is_rewritten() {

@@ -247,6 +247,11 @@ fn is_software(text: &str) -> bool {
     text.starts_with(is_plain) && text.ends_with(is_plain) && text.chars().all(is_inner)
 }
 
+/// With this feature, clients that know KIP-890 give each transaction its own epoch.
+const TRANSACTIONS: &str = "transaction.version";
+/// Kafka's features with their levels. Tools take the level 25 of the metadata for Kafka 4.0.
+const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("metadata.version", 25), (TRANSACTIONS, 2)];
+
 /// Answers ApiVersions. `has_transactions`: the cluster's feature level allows them.
 pub(crate) fn api_versions(
     settings: &Settings,
@@ -276,17 +281,19 @@ pub(crate) fn api_versions(
             .respond(&message!(wire::ApiVersionsResponse { error_code: codes::REBOOTSTRAP_REQUIRED }));
     }
     let mut response = message!(wire::ApiVersionsResponse { api_keys: APIS.iter().map(announce).collect() });
-    if has_transactions && header.version >= 3 {
-        // With this feature, clients that know KIP-890 give each transaction its own epoch.
-        let (name, level) = ("transaction.version", 2);
+    if header.version >= 3 {
+        let features = || FEATURES.into_iter().filter(|(name, _)| has_transactions || *name != TRANSACTIONS);
         response.finalized_features_epoch = 1;
-        response.supported_features =
-            vec![message!(SupportedFeatureKey { name: name.into(), min_version: 1, max_version: level })];
-        response.finalized_features = vec![message!(FinalizedFeatureKey {
-            name: name.into(),
-            min_version_level: level,
-            max_version_level: level
-        })];
+        response.supported_features = Vec::from_iter(features().map(|(name, level)| {
+            message!(SupportedFeatureKey { name: name.into(), min_version: 1, max_version: level })
+        }));
+        response.finalized_features = Vec::from_iter(features().map(|(name, level)| {
+            message!(FinalizedFeatureKey {
+                name: name.into(),
+                min_version_level: level,
+                max_version_level: level
+            })
+        }));
     }
     header.respond(&response)
 }

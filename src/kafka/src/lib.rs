@@ -39,6 +39,6 @@ mod transactions;
 
 pub use apis::{APIS, Answering, Api, Kind, check_request};
 pub use frame::{ProtocolError, Response, frame_len};
-pub use operations::{Appended, LogDirectory, Operations, Outcome};
+pub use operations::{Appended, LogDirectory, Operations, Outcome, Quorum};
 pub use sasl::{Authenticator, LoggedIn, Proof, check_sasl};
 pub use session::{Greeted, Head, Session, Settings};

@@ -4,11 +4,12 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
+use thalweg_core::metadata::Endpoint;
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
 use thalweg_core::stored_read::{StoredFetch, StoredPartition};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 
@@ -40,6 +41,17 @@ pub struct LogDirectory {
     pub available_bytes: Option<u64>,
     /// The partitions in the directory, with their bytes.
     pub logs: Vec<(TopicPartition, u64)>,
+}
+
+/// The controllers' Raft group.
+#[derive(Debug)]
+pub struct Quorum {
+    /// What the controllers have answered.
+    pub state: internal::DescribeQuorumResponse,
+    /// When they have answered.
+    pub at: Timestamp,
+    /// The id and the address of each controller.
+    pub endpoints: Vec<(u64, Endpoint)>,
 }
 
 /// Calls the macro `$each` with the operations that have one request and one answer of the public API.
@@ -120,11 +132,17 @@ pub trait Operations: Send + Sync {
     /// The name of the topic with this id. No right is checked.
     fn topic_name(&self, id: TopicId) -> Option<String>;
 
+    /// The names of all topics. No right is checked.
+    fn topic_names(&self) -> Vec<TopicName>;
+
+    /// The first offset of a partition that the broker leads.
+    fn log_start(&self, topic: &str, partition: i32) -> Option<Offset>;
+
     /// The topics that are set aside. No right is checked.
     fn set_aside_topics(&self) -> BoxFuture<'_, Arc<SetAsideTopics>>;
 
     /// Describes the controllers' Raft group.
-    fn describe_quorum(&self) -> Outcome<'_, internal::DescribeQuorumResponse>;
+    fn describe_quorum(&self) -> Outcome<'_, Quorum>;
 
     /// Reads batches as they are stored. The results are in the order of the request.
     fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>>;

@@ -21,6 +21,9 @@ use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_core::{ErrorCode, ProducerId, Sequence};
 use thalweg_proto::ApiError;
 
+/// Where a batch has the number of its format.
+const FORMAT_AT: usize = 16;
+
 /// From this version on, a write adds its partitions to its transaction (KIP-890).
 const JOINING_VERSION: i16 = 12;
 /// From this version on, requests and responses name topics by their ids.
@@ -51,7 +54,6 @@ impl TopicWrite {
 
     /// Why one of the batches is refused before the broker sees it, if so.
     fn refuse(&self, batch: &[u8]) -> Option<Refusal> {
-        const FORMAT_AT: usize = 16;
         let (code, message) = match batch.first_chunk().map(|offset| i64::from_be_bytes(*offset)) {
             _ if self.id.is_some() && self.name.is_empty() => {
                 (codes::UNKNOWN_TOPIC_ID, "no topic has this id")
@@ -197,6 +199,24 @@ fn refuse_all(request: &ProduceRequest, operations: &dyn Operations) -> Option<R
     Some(refusal(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, codes::message(&denied)))
 }
 
+/// Adds the start of the log to the refusal of a whole batch that the log has checked, as Kafka does.
+fn with_log_start(
+    operations: &dyn Operations,
+    (topic, partition, batch): (&str, i32, &[u8]),
+    mut refusal: Refusal,
+) -> Refusal {
+    use codes::{INVALID_PRODUCER_EPOCH, INVALID_RECORD, INVALID_TIMESTAMP, OUT_OF_ORDER_SEQUENCE_NUMBER};
+    let of_the_log =
+        [INVALID_RECORD, INVALID_TIMESTAMP, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH];
+    let following = batch.get(8..).and_then(<[u8]>::split_first_chunk);
+    let is_whole = batch.get(FORMAT_AT) == Some(&2)
+        && following.is_some_and(|(length, rest)| u32::from_be_bytes(*length) as usize == rest.len());
+    if is_whole && of_the_log.contains(&refusal.error_code) {
+        refusal.log_start_offset = operations.log_start(topic, partition).map_or(-1, |start| start.get());
+    }
+    refusal
+}
+
 /// The answer for a batch that the broker has not appended.
 fn refuse_batch(
     operations: &dyn Operations,
@@ -290,7 +310,10 @@ pub(crate) async fn produce(
         appended.map_err(|error| refuse_batch(&*operations, header.version, (&topic.name, batch), &error))
     };
     let writes = Vec::from_iter(request.topics.into_iter().map(|topic| {
-        let appended = topic.batches.iter().map(|(index, batch)| (*index, outcome(&topic, *index, batch)));
+        let appended = topic.batches.iter().map(|(index, batch)| {
+            let complete = |refusal| with_log_start(&*operations, (&topic.name, *index, batch), refusal);
+            (*index, outcome(&topic, *index, batch).map_err(complete))
+        });
         (Vec::from_iter(appended), topic.name, topic.id.unwrap_or(Uuid::ZERO))
     }));
     if request.acks == 0 {

@@ -2,8 +2,9 @@
 
 use crate::cluster::text;
 use crate::codes;
+use crate::operations::Quorum;
 use crate::session::Call;
-use kafka_wire::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
+use kafka_wire::describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData};
 use kafka_wire::{
     AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     RemoveRaftVoterRequest, RemoveRaftVoterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
@@ -13,12 +14,12 @@ use thalweg_core::metadata::Endpoint;
 use thalweg_proto::v1;
 
 /// Kafka's name of the log of its controllers.
-const METADATA_TOPIC: &str = "__cluster_metadata";
+pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Describes the controllers' Raft group. An entry's index is one more than its offset would be, so the index of the last
 /// entry is the end offset.
 pub(crate) async fn describe(call: &Call, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let quorum = match call.operations.describe_quorum().await {
+    let Quorum { state: quorum, at, endpoints } = match call.operations.describe_quorum().await {
         Ok(quorum) => quorum,
         Err(error) => {
             let (error_code, error_message) = (codes::of_cluster(&error), codes::message(&error));
@@ -28,9 +29,15 @@ pub(crate) async fn describe(call: &Call, request: DescribeQuorumRequest) -> Des
     let id = |id: u64| id.try_into().unwrap_or(-1);
     let offset = |index: u64| index.try_into().unwrap_or(-1);
     let replica = |node: &u64| {
+        let last = quorum.last_indexes.get(node).copied();
+        // The leader knows only whether a controller has answered in the last seconds.
+        let answers = last.is_some() && !quorum.silent_voters.contains(node);
+        let now_if = |holds| if holds { at.as_millis() } else { -1 };
         message!(ReplicaState {
             replica_id: id(*node),
-            log_end_offset: quorum.last_indexes.get(node).copied().map_or(-1, offset)
+            log_end_offset: last.map_or(-1, offset),
+            last_fetch_timestamp: now_if(answers),
+            last_caught_up_timestamp: now_if(answers && last >= Some(quorum.commit_index)),
         })
     };
     let partition = |topic: &str, partition_index| match (topic, partition_index) {
@@ -50,7 +57,12 @@ pub(crate) async fn describe(call: &Call, request: DescribeQuorumRequest) -> Des
         let partitions = topic.partitions.iter().map(|one| partition(&topic.topic_name, one.partition_index));
         message!(TopicData { topic_name: topic.topic_name.clone(), partitions: partitions.collect() })
     });
-    message!(DescribeQuorumResponse { topics: topics.collect() })
+    let has_log = request.topics.iter().any(|topic| &*topic.topic_name == METADATA_TOPIC);
+    let nodes = endpoints.into_iter().filter(|_| has_log).map(|(node, Endpoint { host, port })| {
+        let listener = message!(Listener { name: "CONTROLLER".into(), host: host.into(), port });
+        message!(Node { node_id: id(node), listeners: vec![listener] })
+    });
+    message!(DescribeQuorumResponse { topics: topics.collect(), nodes: nodes.collect() })
 }
 
 /// The id of the controller that a request names, or the code and the text that refuse it.

@@ -200,10 +200,14 @@ pub(crate) async fn elect_leaders(call: &Call, request: ElectLeadersRequest) -> 
     for at in &wanted {
         let (error_code, error_message) = outcomes.remove(at).unwrap_or_else(|| match present.get(at) {
             None if failure != codes::NONE => (failure, None),
-            None => (codes::UNKNOWN_TOPIC_OR_PARTITION, None),
-            Some(one) if !is_needed(one) => (codes::ELECTION_NOT_NEEDED, None),
-            Some(_) if unclean => (codes::ELIGIBLE_LEADERS_NOT_AVAILABLE, None),
-            Some(_) => (codes::PREFERRED_LEADER_NOT_AVAILABLE, None),
+            None => (codes::UNKNOWN_TOPIC_OR_PARTITION, Some("there is no such partition".into())),
+            Some(one) if !is_needed(one) => {
+                (codes::ELECTION_NOT_NEEDED, Some("no election is needed".into()))
+            }
+            Some(_) if unclean => (codes::ELIGIBLE_LEADERS_NOT_AVAILABLE, Some("no replica can lead".into())),
+            Some(_) => {
+                (codes::PREFERRED_LEADER_NOT_AVAILABLE, Some("the preferred replica cannot lead".into()))
+            }
         });
         topics.entry(&at.0).or_default().push(message!(PartitionResult {
             partition_id: at.1,

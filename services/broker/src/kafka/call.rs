@@ -185,6 +185,14 @@ impl thalweg_kafka::Operations for Call {
         self.operations.topic_name(id)
     }
 
+    fn topic_names(&self) -> Vec<thalweg_core::TopicName> {
+        self.operations.topic_names()
+    }
+
+    fn log_start(&self, topic: &str, partition: i32) -> Option<Offset> {
+        self.operations.log_start(&self.caller, topic, partition)
+    }
+
     fn set_aside_topics(&self) -> BoxFuture<'_, Arc<SetAsideTopics>> {
         Box::pin(self.operations.set_aside_topics())
     }
@@ -199,8 +207,15 @@ impl thalweg_kafka::Operations for Call {
         Ok(producers)
     }
 
-    fn describe_quorum(&self) -> Outcome<'_, internal::DescribeQuorumResponse> {
-        Box::pin(self.operations.describe_quorum(&self.caller))
+    fn describe_quorum(&self) -> Outcome<'_, thalweg_kafka::Quorum> {
+        Box::pin(async {
+            let state = self.operations.describe_quorum(&self.caller).await?;
+            Ok(thalweg_kafka::Quorum {
+                state,
+                at: self.operations.now(),
+                endpoints: self.operations.controller_endpoints(),
+            })
+        })
     }
 
     fn add_to_transaction<'a>(

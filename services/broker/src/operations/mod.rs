@@ -30,7 +30,9 @@ use crate::transaction::Transactions;
 use std::net::IpAddr;
 use std::sync::Arc;
 use thalweg_client::trace::Tracing;
+use thalweg_core::Timestamp;
 use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::Endpoint;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply, DescribeQuorumResponse};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
@@ -154,6 +156,17 @@ impl Operations {
     pub async fn describe_quorum(&self, caller: &Caller) -> Result<DescribeQuorumResponse, ApiError> {
         caller.access.check(Operation::Describe, Resource::CLUSTER)?;
         self.local.controller.describe_quorum(self.local.config.intervals.controller_call).await
+    }
+
+    /// The id and the address of each controller. They must not reach a caller who may not describe the cluster.
+    pub fn controller_endpoints(&self) -> Vec<(u64, Endpoint)> {
+        let image = self.local.engine.metadata.image();
+        image.controllers().map(|(id, endpoint)| (id.get(), endpoint.clone())).collect()
+    }
+
+    /// The cluster's time.
+    pub fn now(&self) -> Timestamp {
+        self.local.engine.clock.now()
     }
 
     /// Counts an encoded answer against the memory for answers, until the charge is dropped.

@@ -14,7 +14,7 @@ use thalweg_core::access::{Operation, Resource};
 use thalweg_core::stored_read::StoredFetch;
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::BatchToWrite;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicPartition};
+use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_partition::append::{Acks, Progress, Write, invalid_records};
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::replicas::Lookup;
@@ -73,6 +73,17 @@ impl Operations {
     /// The name of the topic with this id. It must not reach a caller who may not see the topic.
     pub fn topic_name(&self, id: TopicId) -> Option<String> {
         self.local.engine.metadata.image().topic_by_id(id).map(|topic| topic.name.to_string())
+    }
+
+    /// The names of all topics. They must not reach a caller who may not see them.
+    pub fn topic_names(&self) -> Vec<TopicName> {
+        self.local.engine.metadata.image().topics().map(|topic| topic.name.clone()).collect()
+    }
+
+    /// The first offset of a partition, if this broker leads it.
+    pub fn log_start(&self, caller: &Caller, topic: &str, partition: i32) -> Option<Offset> {
+        let found = self.local.engine.led_here(topic, partition).ok()?;
+        caller.access.may(Operation::Describe, Resource::topic(topic)).then(|| found.log().log_start_offset())
     }
 
     /// The topics that are set aside. Their names must not reach a caller who may not see them.

@@ -48,15 +48,15 @@ pub use topics::{ClusterTopics, ImageTopics, Patterns};
 use group_entry::GroupEntry;
 use held_reads::HeldReads;
 use pending_replies::{PendingReplies, PendingReply};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::PartitionId;
 use thalweg_core::group::records::RecordError;
 use thalweg_core::group::{Group, GroupId, GroupRecord, MemberId, TRANSACTION_END, decode_transaction_end};
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
+use thalweg_core::{PartitionId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use timers::Timers;
 use transactions::Transactions;
@@ -83,6 +83,8 @@ pub struct Shard {
     offsets: usize,
     /// The image with which the groups were last compared.
     image: Option<Arc<MetadataImage>>,
+    /// The topics whose deletion the shard has seen, as long as groups may have offsets of them.
+    deleted_topics: BTreeSet<TopicName>,
     /// When the shard began to serve.
     started: Duration,
 }
@@ -103,6 +105,7 @@ impl Shard {
             classic_bytes: 0,
             offsets: 0,
             image: None,
+            deleted_topics: BTreeSet::new(),
             started: Duration::ZERO,
         }
     }

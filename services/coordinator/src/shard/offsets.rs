@@ -271,6 +271,12 @@ impl Shard {
         let member = if is_unchecked || self.classic_members(id).is_some() { "" } else { &request.member_id };
         let caller = wire::committer(member, request.member_epoch, "")?;
         group.check_reader(&caller)?;
+        if let (Committer::Member(id, epoch, _), Rules::Kafka) = (&caller, rules)
+            && group.members.get(id).is_some_and(|member| member.current.epoch != *epoch)
+        {
+            let message = "the member has a newer epoch; ask again after the next heartbeat";
+            return Err(Refusal::field(ErrorCode::StaleMemberEpoch, "member_epoch", message).into());
+        }
         wire::check_named(&request.topics, "topics", self.config.max_named)?;
         let mut found: BTreeMap<&(TopicName, PartitionId), &CommittedOffset> = BTreeMap::new();
         let must_be_stable = request.require_stable.unwrap_or(!request.member_id.is_empty());

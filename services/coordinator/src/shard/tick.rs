@@ -157,6 +157,7 @@ impl Shard {
         let mut names: Option<BTreeSet<TopicName>> = None;
         if let Some(before) = &before {
             let changes = image.changes_since(before);
+            self.deleted_topics.extend(changes.removed.iter().map(|topic| topic.name.clone()));
             for topic in &changes.changed {
                 let (old, new) = (before.topic(topic.name.as_str()).and_then(known), known(topic));
                 if let Some(new) = new.filter(|new| old != Some(*new)) {
@@ -204,10 +205,15 @@ impl Shard {
 
     /// Removes expired offsets. Resets offsets of topics that were created again while no coordinator served
     /// the shard. Offsets of deleted topics are kept for the usual time, because the topic may be created
-    /// again. They are removed earlier if the shard has many offsets.
+    /// again. They are removed earlier if the shard has many offsets. Offsets of a topic that may be set aside
+    /// expire only with their whole group.
     fn expire_offsets(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let mut known: BTreeMap<TopicName, Option<KnownTopic>> = BTreeMap::new();
         let is_crowded = self.offsets > self.config.max_offsets / 2;
+        let deleted = std::mem::take(&mut self.deleted_topics);
+        let may_be_set_aside = |name: &TopicName| {
+            topics.image().was_recovered() && topics.topic(name).is_none() && !deleted.contains(name)
+        };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let group = self.group(&id);
@@ -220,7 +226,7 @@ impl Shard {
                 };
                 match topic {
                     Some(topic) if !offset.is_of(topic.id) => drop(former.insert(name.clone())),
-                    None if is_crowded => drop(gone.insert(name.clone())),
+                    None if is_crowded && !may_be_set_aside(name) => drop(gone.insert(name.clone())),
                     _ => {}
                 }
             }
@@ -233,14 +239,21 @@ impl Shard {
             self.apply_offsets(&id, changes, topics, now, out);
             let Some(GroupEntry { group, classic, .. }) = self.groups.get(&id) else { continue };
             let retention = self.config.offsets_retention;
-            let expired = match classic.state() {
+            let mut expired = match classic.state() {
                 GroupState::Empty => group.expire(retention, topics, now.steady),
                 GroupState::Stable => group.expire_unread(retention, now.steady, || classic.subscribed()),
                 // A member that is about to join may read any topic.
                 GroupState::Assigning | GroupState::Reconciling => Vec::new(),
             };
+            if !group.members.is_empty() || classic.state() != GroupState::Empty {
+                // A pattern does not match a topic that is set aside, so it would count as not read.
+                expired
+                    .retain(|change| !matches!(change, Change::Offset(name, ..) if may_be_set_aside(name)));
+            }
             self.apply(&id, expired, topics, now, out);
         }
+        self.deleted_topics = deleted;
+        self.deleted_topics.retain(|name| matches!(known.get(name), Some(None)));
     }
 
     /// Applies changes of offsets. Drops new offsets for which there is no room. There, the group starts

@@ -116,6 +116,11 @@ impl MetadataImage {
             && self.recovered <= self.last_common_version(known)
     }
 
+    /// Whether the cluster has ever lost metadata. Only then can a missing topic be set aside and not deleted.
+    pub fn was_recovered(&self) -> bool {
+        self.recovered > MetadataVersion(0)
+    }
+
     /// The last version of a leadership.
     fn end_of(&self, id: LeadershipId) -> Option<MetadataVersion> {
         let at = self.leaderships.iter().rposition(|leadership| leadership.id == id)?;

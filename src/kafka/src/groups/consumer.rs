@@ -13,6 +13,7 @@ use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::MemberEpoch;
 use thalweg_core::group::state::NO_TOPIC;
 use thalweg_core::group::timeouts::REBALANCE_TIMEOUTS;
+use thalweg_core::pattern::repeats_a_repetition;
 use thalweg_core::{ErrorCode as E, TopicName};
 use thalweg_proto::{ApiError, v1};
 
@@ -102,6 +103,12 @@ pub(crate) async fn consumer_heartbeat(
         return message!(ConsumerGroupHeartbeatResponse {
             error_code: codes::INVALID_REQUEST,
             error_message: Some(reason.into())
+        });
+    }
+    if may_join && request.subscribed_topic_regex.as_deref().is_some_and(repeats_a_repetition) {
+        return message!(ConsumerGroupHeartbeatResponse {
+            error_code: codes::INVALID_REGULAR_EXPRESSION,
+            error_message: Some("the pattern repeats a repetition".into())
         });
     }
     let joins = request.member_epoch == MemberEpoch::JOIN.0;

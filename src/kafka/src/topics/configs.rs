@@ -94,7 +94,9 @@ async fn of_topic(call: &Call, topic: &str) -> Result<Overrides, ApiError> {
 /// All settings of a topic on which these are set.
 pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
     let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT);
-    let keys = keys.filter(|key| set.contains_key(key.name) || !OF_KAFKA_3.contains(&key.name));
+    // Kafka refuses these if a tool copies the defaults to it.
+    let is_unknown_to_kafka = |name| name == "write.caching" || OF_KAFKA_3.contains(&name);
+    let keys = keys.filter(|key| set.contains_key(key.name) || !is_unknown_to_kafka(key.name));
     Vec::from_iter(keys.map(|key| {
         let config_type = match key.kind {
             Kind::Int { max, .. } if i32::try_from(max).is_ok() => INT,

@@ -7,6 +7,7 @@ pub(crate) use configs::{alter_configs, describe_configs, list_config_resources,
 use crate::cluster::{MAX_TOPICS, look_up, topic_id};
 use crate::codes;
 use crate::names::name_of;
+use crate::quorum::METADATA_TOPIC;
 use crate::session::Call;
 use kafka_wire::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_wire::create_topics_request::CreatableTopic;
@@ -32,6 +33,7 @@ pub(crate) async fn create_all(
 ) -> BTreeMap<String, Result<v1::CreateTopicResult, ApiError>> {
     let mut results = BTreeMap::new();
     let set_aside = call.operations.set_aside_topics().await;
+    let mut similar = SimilarNames::default();
     topics.retain(|topic| {
         // Many programs create their topics at each start. An empty topic would take the place of the old one.
         let message = "the topic is set aside; restore it or delete it with: thalweg cluster set-aside";
@@ -39,6 +41,7 @@ pub(crate) async fn create_all(
         let allowed = call.check_topic(Operation::Create, &topic.name).and_then(|()| {
             is_free.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::TopicAlreadyExists, message))
         });
+        let allowed = allowed.and_then(|()| similar.check(call, &topic.name));
         allowed.map_err(|error| results.insert(topic.name.clone(), Err(error))).is_ok()
     });
     for some in topics.chunks(MAX_TOPICS) {
@@ -56,6 +59,39 @@ pub(crate) async fn create_all(
         }
     }
     results
+}
+
+/// The topics by their names with `_` for each `.`. It is filled when it is first needed.
+#[derive(Default)]
+struct SimilarNames(Option<BTreeMap<String, Vec<TopicName>>>);
+
+impl SimilarNames {
+    /// Refuses the names that Kafka refuses for a new topic though they are valid.
+    fn check(&mut self, call: &Call, name: &str) -> Result<(), ApiError> {
+        if name == METADATA_TOPIC {
+            return Err(ApiError::invalid(
+                "topics",
+                "Kafka's protocol uses this name for the controllers' log",
+            ));
+        }
+        if !name.contains(['.', '_']) {
+            return Ok(());
+        }
+        let all = self.0.get_or_insert_with(|| {
+            let mut all = BTreeMap::<_, Vec<_>>::new();
+            for name in call.operations.topic_names() {
+                all.entry(name.as_str().replace('.', "_")).or_default().push(name);
+            }
+            all
+        });
+        match all.get(&name.replace('.', "_")) {
+            Some(similar) if similar.iter().all(|other| other.as_str() != name) => Err(ApiError::new(
+                ErrorCode::InvalidTopicName,
+                "the name differs from that of another topic only in '.' and '_'",
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 pub(crate) async fn create(call: &Call, request: CreateTopicsRequest) -> CreateTopicsResponse {

@@ -137,6 +137,21 @@ impl Rig {
         run(&mut self.image, Command::DeleteTopic(DeleteTopic { topic }));
     }
 
+    /// Lets the metadata lose a topic, as a restore of the controllers does.
+    pub(super) fn set_aside(&mut self, topic: &str) {
+        use thalweg_core::metadata::command::{BeginRecovery, BrokerRef, FinalizeFeatureLevel, Recovery};
+        let brokers = self.image.brokers().map(|one| BrokerRef { id: one.id, epoch: one.epoch }).collect();
+        let level = FinalizeFeatureLevel { level: 3, brokers, coordinators: Vec::new() };
+        self.command(Command::FinalizeFeatureLevel(level));
+        self.delete_unseen(topic);
+        let now = self.image.version();
+        let begin = BeginRecovery { outdated: now, parted: now, skip_producer_ids: 0, configs: Vec::new() };
+        run(&mut self.image, Command::Recovery(Recovery::Begin(begin)));
+        self.topics = self.topics.with_image(Arc::new(self.image.clone()));
+        // A coordinator starts again with metadata of another history, so it sees no deletion.
+        self.shard.image = Some(Arc::clone(self.topics.image()));
+    }
+
     pub(super) fn create_unseen(&mut self, topic: &str, partitions: i32) {
         let shard = std::mem::replace(&mut self.shard, Shard::new(PartitionId(0), self.config.clone()));
         self.create(topic, partitions);

@@ -350,6 +350,27 @@ fn offsets_of_deleted_topics_are_removed_when_space_is_short() {
 }
 
 #[test]
+fn offsets_of_a_topic_that_may_be_set_aside_stay_when_space_is_short_and_while_the_group_runs() {
+    let mut rig = Rig::with(4, GroupConfig { max_offsets: 5, ..GroupConfig::default() });
+    for topic in ["aside", "deleted"] {
+        rig.create(topic, 2);
+        rig.ask(ShardCall::CommitOffsets(commit("g", topic, &[(0, 3), (1, 3)]))).unwrap();
+    }
+    rig.set_aside("aside");
+    rig.delete("deleted");
+    rig.pass(600_000);
+    assert_eq!(rig.shard.offset_count(), 2);
+    let mut a = Client::new("g", "a");
+    a.session_ms = 1_800_000;
+    a.join(&mut rig).unwrap();
+    for _ in 0..8 * 96 {
+        rig.pass(900_000);
+        a.beat(&mut rig).unwrap();
+    }
+    assert_eq!(rig.shard.offset_count(), 2);
+}
+
+#[test]
 fn offsets_of_topics_that_a_group_no_longer_reads_expire_though_it_has_members() {
     let mut rig = Rig::new(1);
     rig.create("u", 1);
