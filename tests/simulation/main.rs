@@ -70,8 +70,8 @@ fn one_run() {
     plan.brokers = number("THALWEG_SIM_BROKERS").map_or(plan.brokers, |brokers| brokers as usize);
     plan.controllers = number("THALWEG_SIM_CONTROLLERS").map_or(plan.controllers, |number| number as usize);
     if let Ok(name) = env::var("THALWEG_SIM_PROFILE") {
-        plan.profile =
-            Profile::named(&name).expect("mixed, blackouts, volumes, coordinators, files or restores");
+        plan.profile = Profile::named(&name)
+            .expect("mixed, blackouts, volumes, coordinators, files, restores or replaced");
     }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
     let show = env::var("THALWEG_SIM_SHOW").map_or(LevelFilter::OFF, |text| text.parse().expect("a level"));
@@ -117,7 +117,15 @@ fn a_few_seeds_show_no_anomaly() {
     run_briefly([2, 5], Duration::from_secs(20));
 }
 
-/// These seeds have all profiles.
+#[test]
+fn producers_that_outlive_their_cluster_lose_nothing_in_the_next_one() {
+    let (profile, groups, transactions) = (Profile::Replaced, false, false);
+    let outcome = child::run(&Plan { profile, groups, transactions, ..Plan::new(1) });
+    assert_eq!(outcome.anomalies, [""; 0]);
+    assert!(outcome.acknowledged >= 30, "{outcome:?}");
+}
+
+/// These seeds have all other profiles.
 #[test]
 #[ignore = "slow"]
 fn a_seed_of_each_profile_shows_no_anomaly() {

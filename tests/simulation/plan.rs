@@ -21,16 +21,19 @@ pub enum Profile {
     /// All faults, and controllers that are lost or restored. Deleted topics and rights may come back then, so
     /// only a side topic of transactions is deleted.
     Restores,
+    /// The only fault is that a new cluster replaces the whole old one, while producers run.
+    Replaced,
 }
 
 impl Profile {
-    const ALL: [Profile; 6] = [
+    const ALL: [Profile; 7] = [
         Profile::Mixed,
         Profile::Blackouts,
         Profile::Volumes,
         Profile::Coordinators,
         Profile::Files,
         Profile::Restores,
+        Profile::Replaced,
     ];
 
     /// Returns the profile with this name.
@@ -46,6 +49,7 @@ impl Profile {
             Profile::Coordinators => "coordinators",
             Profile::Files => "files",
             Profile::Restores => "restores",
+            Profile::Replaced => "replaced",
         }
     }
 }

@@ -33,6 +33,7 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::RetentionTrustsClocks => (Profile::Files, &[FaultKind::WrongClock]),
         Bug::TrustsAbortIndex => (Profile::Files, &[FaultKind::DerivedFile]),
         Bug::LostMarkerStays | Bug::NextMarkerDecides => (Profile::Files, &[FaultKind::UncleanElection]),
+        Bug::SameProducerIds => (Profile::Replaced, &[]),
         Bug::TokenIsEnough => (Profile::Mixed, &[]),
         Bug::MarkerBeforeDecision | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
         Bug::WriteWithoutJoining

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::kinds::FaultKind;
 use crate::nemesis::Nemesis;
-use crate::plan::{Outcome, Plan};
+use crate::plan::{Outcome, Plan, Profile};
 use crate::run_state::{Phase, RunState};
 use crate::trace::{self, Detail, Listener};
 use crate::{determinism, planted};
@@ -84,6 +84,10 @@ fn drive(plan: &Plan) -> Outcome {
             Phase::Setup if lasts > SETUP_LIMIT => {
                 anomalies.push(format!("not-healed: no topics after {lasts:?}"));
                 break;
+            }
+            Phase::Faults if plan.profile == Profile::Replaced => {
+                cluster.replace_all(&mut dice);
+                run_state.enter(Phase::Healed);
             }
             Phase::Faults if lasts >= plan.faults_for => {
                 nemesis.heal(&mut cluster);

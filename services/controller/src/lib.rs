@@ -25,6 +25,7 @@ mod history;
 pub mod metrics;
 mod peers;
 mod process_kind;
+mod producer_ids;
 mod quorum;
 mod readiness;
 mod recovery;

@@ -62,11 +62,13 @@ pub enum Bug {
     LostMarkerStays,
     /// The marker of a later transaction ends a transaction whose marker was lost.
     NextMarkerDecides,
+    /// Each new cluster gives out the same producer ids.
+    SameProducerIds,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 24] = [
+    pub const ALL: [Bug; 25] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -91,6 +93,7 @@ impl Bug {
         Bug::TrustsAbortIndex,
         Bug::LostMarkerStays,
         Bug::NextMarkerDecides,
+        Bug::SameProducerIds,
     ];
 
     /// The name of the bug.
@@ -120,6 +123,7 @@ impl Bug {
             Bug::TrustsAbortIndex => "trusts-abort-index",
             Bug::LostMarkerStays => "lost-marker-stays",
             Bug::NextMarkerDecides => "next-marker-decides",
+            Bug::SameProducerIds => "same-producer-ids",
         }
     }
 

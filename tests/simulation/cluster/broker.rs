@@ -37,6 +37,8 @@ pub struct BrokerNode {
     controllers: Vec<String>,
     /// Whether it has a port for Kafka's protocol.
     has_kafka: bool,
+    /// Whether it checks the rights of callers.
+    pub access: AccessMode,
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
     running: Rc<RefCell<Option<Running>>>,
@@ -84,6 +86,7 @@ impl BrokerNode {
             name,
             controllers,
             has_kafka,
+            access: AccessMode::Required,
             disk,
             clock: SimClock::default(),
             running: Rc::default(),
@@ -143,11 +146,11 @@ impl BrokerNode {
         let mut config =
             BrokerConfig::new(BrokerId(self.id), self.controllers.clone(), vec![PathBuf::from("/data")]);
         config.access = AccessConfig {
-            mode: AccessMode::Required,
+            mode: self.access,
             super_users: Vec::new(),
             oidc: None,
             ignores_other_brokers: false,
-            admin_token: Some(SecretHash::of(ADMIN_TOKEN)),
+            admin_token: (self.access != AccessMode::Off).then(|| SecretHash::of(ADMIN_TOKEN)),
         };
         // Messages take much longer than in a real network.
         config.intervals.marker_delay = Duration::from_millis(400);

@@ -81,7 +81,12 @@ impl Cluster {
         let mut brokers = BTreeMap::new();
         for id in 1..=plan.brokers {
             let name = format!("broker-{id}");
-            let node = BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
+            let mut node =
+                BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
+            if plan.profile == Profile::Replaced {
+                // With access control, a producer id also depends on a secret of its cluster.
+                node.access = thalweg_broker::AccessMode::Off;
+            }
             brokers.insert(name.clone(), node.clone());
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Broker);
@@ -96,6 +101,13 @@ impl Cluster {
             brokers.keys().map(|name| format!("{name}:{}", broker::PUBLIC_PORT)).collect();
         for index in 1..=CLIENTS {
             let name = format!("client-{index}");
+            if plan.profile == Profile::Replaced {
+                sim.client(
+                    name,
+                    workload::replaced::write(Rc::clone(run_state), bootstrap.clone(), index - 1),
+                );
+                continue;
+            }
             let work = Work {
                 run_state: Rc::clone(run_state),
                 bootstrap: bootstrap.clone(),
@@ -156,6 +168,15 @@ impl Cluster {
         for (node, copy) in &self.controllers {
             node.replace_disk(if are_empty { MemDisk::new() } else { copy.copy() }, cluster_id.clone());
         }
+    }
+
+    /// Replaces all servers by those of a new cluster, with the same addresses.
+    pub fn replace_all(&mut self, dice: &mut Dice) {
+        let servers = [self.roster.of(NodeKind::Controller), self.roster.of(NodeKind::Broker)].concat();
+        servers.iter().for_each(|node| self.crash(node));
+        self.controllers.iter().for_each(|(node, _)| node.replace_disk(MemDisk::new(), None));
+        self.brokers.values().for_each(|broker| broker.replace_disk(dice.next()));
+        servers.iter().for_each(|node| self.start(node));
     }
 
     /// Sets the error of a broker's clock in milliseconds.

@@ -9,6 +9,7 @@ pub mod kafka;
 mod produce;
 pub mod read;
 pub mod recreated_topic;
+pub mod replaced;
 pub mod rights;
 pub mod transactions;
 

@@ -13,6 +13,7 @@ mod voter_health;
 use crate::config::ControllerConfig;
 use crate::peers::Peers;
 use crate::process_kind::{Brokers, Coordinators};
+use crate::producer_ids;
 use crate::quorum::Quorum;
 use crate::recovery::Recoveries;
 use crate::reports::Reports;
@@ -23,6 +24,7 @@ use crate::sessions::SessionTimeouts;
 use internal_topics::InternalTopic;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_core::ClusterId;
 use thalweg_core::metadata::Command;
@@ -81,10 +83,17 @@ impl Duties {
     /// Runs until the controller stops.
     pub async fn run(self, shutdown: Shutdown) -> Result<(), Infallible> {
         let mut status = self.quorum.status();
+        // Whether the cluster has had a leader since this process started.
+        let had_leader = AtomicBool::new(false);
         loop {
+            let leads = |status: &RaftStatus| {
+                let follows = status.leader.is_some_and(|leader| leader != status.node_id);
+                had_leader.fetch_or(follows, Ordering::Relaxed);
+                status.serving
+            };
             tokio::select! {
                 () = shutdown.triggered() => return Ok(()),
-                node_ended = wait_until_serving(&mut status, true) => if node_ended {
+                node_ended = wait_until(&mut status, leads) => if node_ended {
                     // The Raft node has ended. Its own task reports why.
                     shutdown.triggered().await;
                     return Ok(());
@@ -93,8 +102,8 @@ impl Duties {
             tracing::info!(term = status.borrow().term, "this controller leads the cluster");
             tokio::select! {
                 () = shutdown.triggered() => return Ok(()),
-                _ = wait_until_serving(&mut status, false) => {}
-                () = self.lead() => {}
+                _ = wait_until(&mut status, |status| !status.serving) => {}
+                () = self.lead(&had_leader) => {}
             }
             // The next leadership starts all sessions again.
             self.brokers.clear();
@@ -104,8 +113,14 @@ impl Duties {
         }
     }
 
-    async fn lead(&self) {
+    async fn lead(&self, had_leader: &AtomicBool) {
         self.found().await;
+        while !had_leader.load(Ordering::Relaxed) {
+            match producer_ids::skip_after_start(&self.quorum).await {
+                Ok(()) => had_leader.store(true, Ordering::Relaxed),
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+            }
+        }
         let grace = self.config.session_grace;
         let brokers = SessionTimeouts { session: self.config.broker_session, grace };
         let coordinators = SessionTimeouts { session: self.config.coordinator_session, grace };
@@ -158,7 +173,10 @@ impl Duties {
     }
 }
 
-/// Waits until `serving` has the given value. Returns `true` if the Raft node has ended instead.
-async fn wait_until_serving(status: &mut watch::Receiver<RaftStatus>, serving: bool) -> bool {
-    status.wait_for(|status| status.serving == serving).await.is_err()
+/// Waits until the status meets a condition. Returns `true` if the Raft node has ended instead.
+async fn wait_until(
+    status: &mut watch::Receiver<RaftStatus>,
+    holds: impl FnMut(&RaftStatus) -> bool,
+) -> bool {
+    status.wait_for(holds).await.is_err()
 }

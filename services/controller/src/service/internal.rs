@@ -188,6 +188,7 @@ impl Internal {
         request: wire::AllocateProducerIdsRequest,
     ) -> Result<wire::AllocateProducerIdsResponse, ApiError> {
         let broker = BrokerRef { id: BrokerId(request.broker_id), epoch: BrokerEpoch(request.broker_epoch) };
+        crate::producer_ids::choose_first(&self.quorum).await?;
         let command = Command::AllocateProducerIds(AllocateProducerIds { broker, count: PRODUCER_ID_BLOCK });
         match self.quorum.propose(&command).await? {
             (_, Applied::ProducerIds(block)) => {

@@ -75,6 +75,8 @@ pub enum Command {
     ChangeAccess(Vec<AccessChange>),
     /// Restores users, tokens, rules, roles and quotas from a broker's saved metadata.
     RestoreAccess(AccessRestore),
+    /// Leaves this many producer ids unused. The proposer draws the number.
+    SkipProducerIds(i64),
 }
 
 /// See [`Command::InitCluster`].

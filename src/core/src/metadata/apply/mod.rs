@@ -74,6 +74,9 @@ pub fn apply(
         Command::HandOverPartitions(command) => hand_over::hand_over(image, command),
         Command::ChangeAccess(changes) => image.access.change(index, changes).map(|()| Response::Done),
         Command::RestoreAccess(step) => restore_access(image, index, step),
+        Command::SkipProducerIds(count) => {
+            recovery::skip_producer_ids(image, *count).map(|()| Response::Done)
+        }
     }
 }
 

@@ -51,7 +51,7 @@ fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Result<Response,
 
 /// Skips producer ids that were given out in the lost history. If they were given out again, a log would
 /// treat the first batches of a new producer as duplicates, and acknowledge them without writing them.
-fn skip_producer_ids(image: &mut MetadataImage, skipped: i64) -> Result<(), Refusal> {
+pub(super) fn skip_producer_ids(image: &mut MetadataImage, skipped: i64) -> Result<(), Refusal> {
     let next = image.next_producer_id.checked_add(skipped).filter(|_| skipped >= 0);
     image.next_producer_id = next.ok_or_else(|| {
         let message = format!("{skipped} producer ids cannot be skipped");
