@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use thalweg_client::testing::{DevServer, make_record};
 use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
 use thalweg_client::trace::opentelemetry::{Context, global};
 use thalweg_client::{
@@ -53,7 +54,11 @@ async fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-async fn run(job: Value) -> Result<(), Failure> {
+async fn run(mut job: Value) -> Result<(), Failure> {
+    let server = (job["job"] == "testing").then(|| DevServer::start().expect("the server starts"));
+    if let Some(server) = &server {
+        job["addresses"] = server.address().into();
+    }
     let traced = job["trace_id"].as_str().and_then(|id| trace::parse(&format!("00-{id}-{:016x}-01", 1), ""));
     if traced.is_some() {
         global::set_tracer_provider(SdkTracerProvider::builder().build());
@@ -61,6 +66,7 @@ async fn run(job: Value) -> Result<(), Failure> {
     }
     let context = traced.map(|span| Context::new().with_remote_span_context(span)).unwrap_or_default();
     let mut config = ClientConfig::from(job["addresses"].as_str().expect("addresses"));
+    config.connect_timeout = job["timeout_ms"].as_u64().map_or(config.connect_timeout, Duration::from_millis);
     config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(|file| Tls::new(file).expect("a CA"));
     config.token =
         std::env::var_os("THALWEG_TOKEN_FILE").map(|file| Token::from_file(file).expect("a token"));
@@ -72,6 +78,12 @@ async fn run(job: Value) -> Result<(), Failure> {
         "transactions" => driver.transactions().await,
         "read" => driver.read().await,
         "topics" => driver.topics().await,
+        "testing" => {
+            handle(&make_record("made")).await;
+            let topics = driver.client.admin().list_topics().await?.len();
+            emit("server", json!({"address": driver.text("addresses"), "topics": topics}));
+            Ok(())
+        }
         other => panic!("there is no job {other}"),
     }
 }

@@ -108,6 +108,7 @@ mod producer;
 mod raw;
 mod reader;
 mod setters;
+pub mod testing;
 pub mod trace;
 mod transaction;
 

@@ -1,11 +1,12 @@
 //! The outcomes of a batch and of its records.
 
 use super::error::DeliveryError;
+use super::failure_log;
 use super::record::RecordMetadata;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
@@ -43,6 +44,8 @@ pub(crate) struct BatchState {
     done: OnceLock<Vec<Part>>,
     waiting: Mutex<Waiting>,
     only_commit_waits: AtomicBool,
+    /// How many failures of its records the application has got.
+    reported_failures: AtomicU32,
 }
 
 #[derive(Default)]
@@ -61,7 +64,7 @@ impl std::fmt::Debug for Waiting {
 }
 
 /// The outcome of one sent record. Await it to learn the record's offset. Dropping it does not cancel the
-/// record.
+/// record. If the record then fails, that is logged as a warning.
 #[derive(Debug)]
 pub struct Delivery {
     batch: Arc<BatchState>,
@@ -79,6 +82,7 @@ impl BatchState {
             done: OnceLock::new(),
             waiting: Mutex::default(),
             only_commit_waits: AtomicBool::new(false),
+            reported_failures: AtomicU32::new(0),
         })
     }
 
@@ -142,7 +146,10 @@ impl BatchState {
         let parts = self.done.get()?;
         let part = parts.iter().find(|part| index >= part.first && index - part.first < part.count)?;
         Some(match &part.result {
-            Err(error) => Err(error.clone()),
+            Err(error) => {
+                self.reported_failures.fetch_add(1, Ordering::Relaxed);
+                Err(error.clone())
+            }
             Ok(written) => Ok(RecordMetadata {
                 topic: self.topic.clone(),
                 partition: self.partition,
@@ -186,6 +193,21 @@ impl BatchState {
             }
         }
         false
+    }
+}
+
+impl Drop for BatchState {
+    /// Logs the failures that no delivery and no callback has reported. The abort of a transaction is no failure.
+    fn drop(&mut self) {
+        let failed = self.done.get().into_iter().flatten().filter_map(|part| match &part.result {
+            Ok(_) | Err(DeliveryError::TransactionAborted) => None,
+            Err(error) => Some((part.count, error)),
+        });
+        if let Some((count, error)) = failed.reduce(|(sum, first), (count, _)| (sum + count, first))
+            && count > *self.reported_failures.get_mut()
+        {
+            failure_log::add(&self.topic, count - *self.reported_failures.get_mut(), error);
+        }
     }
 }
 

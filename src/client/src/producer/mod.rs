@@ -13,6 +13,7 @@ mod config;
 mod delivery;
 mod dispatch;
 mod error;
+mod failure_log;
 mod inbox;
 mod interceptor;
 mod lane;

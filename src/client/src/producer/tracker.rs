@@ -115,6 +115,13 @@ impl Tracker {
     }
 }
 
+impl Drop for Tracker {
+    /// The producer has ended, so no later failure may come that would log the last ones.
+    fn drop(&mut self) {
+        super::failure_log::flush();
+    }
+}
+
 impl Tracked {
     /// Whether the batch must not be sent yet.
     pub(crate) fn is_held(&self) -> bool {
