@@ -9,6 +9,10 @@ import events
 from events import emit, emit_error, emit_record, job, options, topic
 
 import thalweg.aio
+from thalweg.v1.admin_pb2 import DescribeTopicsRequest
+from thalweg.v1.admin_pb2_grpc import AdminServiceStub
+
+consumer = None
 
 
 async def report(number, delivery):
@@ -32,22 +36,47 @@ async def produce(client):
 
 async def handle(record):
     emit_record("began", record)
-    await asyncio.sleep(events.seconds_of_work(record))
+    await asyncio.sleep(events.seconds_of_work(record, consumer))
     emit_record("finished", record)
 
 
 def join(client):
-    consumer = client.consumer(topic, **events.consumer_options())
+    global consumer
+
+    async def revoked(partitions):
+        emit("revoked", partitions=[one.partition for one in partitions])
+        if "commit_every" in job:
+            await consumer.commit()
+
+    consumer = client.consumer(topic, **events.consumer_options(lambda got: events.assigned(consumer, got), revoked))
+    events.watch_health(consumer)
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, consumer.stop)
     return consumer
 
 
+async def handle_batch(records):
+    for record in records:
+        await handle(record)
+    await asyncio.sleep(events.insert(records))
+    if "commit_every" in job:
+        await consumer.commit()
+
+
 async def consume(client):
+    run_options = options("concurrency", "dead_letter", "retry_pause")
     if job.get("loop"):
+        collected = []
         async for record in join(client):
             await handle(record)
+            collected += [record] if "commit_every" in job else []
+            if len(collected) == job.get("commit_every"):
+                await asyncio.sleep(events.insert(collected))
+                await consumer.commit(collected)
+                collected.clear()
+    elif "batch_records" in job:
+        await join(client).run_batches(handle_batch, **events.batch_options(), **run_options)
     else:
-        await join(client).run(handle, **options("concurrency", "dead_letter"))
+        await join(client).run(handle, **run_options)
 
 
 async def transform(client):
@@ -55,7 +84,9 @@ async def transform(client):
         await transaction.send(job["to"], record.value, partition=record.partition)
         await handle(record)
 
-    await join(client).transform(client.transactional_producer(job["transactional_id"]), copy)
+    await join(client).transform(
+        client.transactional_producer(job["transactional_id"], **options("delivery_timeout")), copy
+    )
 
 
 async def transactions(client):
@@ -83,6 +114,55 @@ async def topics(client):
     await client.delete_topic(topic)
 
 
+async def limits(client):
+    producer = client.producer(topic, **options("delivery_timeout"))
+    transactional = client.transactional_producer(topic, **options("delivery_timeout"))
+
+    async def transact():
+        async with transactional.transaction() as transaction:
+            await transaction.send(topic, "x")
+
+    await (await producer.send("before"))
+    emit("written")
+    sys.stdin.read()
+    delivery = await producer.send("during")
+    delivery.add_done_callback(events.report_failure)
+    waits = {
+        "result": delivery.result,
+        "flush": producer.flush,
+        "transaction": lambda seconds: asyncio.wait_for(transact(), seconds),
+    }
+    for name, wait in (waits | {"close": client.close}).items():
+        try:
+            await wait(2)
+        except (thalweg.Error, asyncio.TimeoutError) as error:
+            emit_error("ended", error, wait=name)
+
+
+async def closed_transaction(client):
+    async with client.transactional_producer(topic, transaction_timeout=600).transaction() as transaction:
+        await (await transaction.send(topic, "open"))
+        await client.close()
+
+
+async def administration(client):
+    for target in events.RESETS:
+        await client.reset_group(job["group"], topic, target)
+        emit("lag", lags=[one.lag for one in await client.group_lag(job["group"])])
+    for _ in range(2):
+        await client.grow_topic(topic, 3)
+    await client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
+    answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
+    events.emit_settings(await client.describe_topic(topic), await client.topic_configs(topic), answer)
+
+
+async def testing(_):
+    emit_record("finished", thalweg.testing.make_record("made"))
+    with thalweg.testing.start_dev() as server:
+        async with thalweg.aio.Client(server.address) as client:
+            emit("server", address=server.address, topics=len(await client.list_topics()))
+
+
 async def write_many(client):
     value = b"x" * job["size"]
     emit("began")
@@ -104,7 +184,7 @@ async def read_many(client):
 
 
 async def main():
-    async with thalweg.aio.Client(job["addresses"]) as client:
+    async with thalweg.aio.Client(job["addresses"], **options("timeout")) as client:
         await globals()[job["job"]](client)
 
 

@@ -2,16 +2,23 @@
 
 import base64
 import json
+import os
 import sys
+import threading
 import time
 from datetime import datetime, timezone
+
+if "OTEL_SDK_FOLDER" in os.environ:
+    sys.path.insert(0, os.environ["OTEL_SDK_FOLDER"])
 
 from opentelemetry import context, trace
 
 import thalweg
+import thalweg.testing
 
 job = json.loads(sys.argv[1])
 topic = job["topic"]
+sought = set()
 
 
 def emit(event, **fields):
@@ -65,8 +72,13 @@ def parse_message(line):
     return {**message, "key": decode(message["key"]), "value": decode(message["value"]), "headers": headers}
 
 
-def seconds_of_work(record):
+def seconds_of_work(record, consumer):
     words = (record.value or b"").split()
+    if words[:1] == [b"reject"]:
+        raise thalweg.PermanentError("on purpose")
+    if words[:1] == [b"seek"] and record.offset not in sought:
+        sought.add(record.offset)
+        consumer.seek(topic, record.partition, int(words[1]))
     if words[:1] == [b"fail"]:
         raise ValueError("on purpose")
     return int(words[1]) / 1000 if words[:1] == [b"sleep"] else 0
@@ -77,9 +89,70 @@ def options(*names):
     return found | {name: job[f"{name}_ms"] / 1000 for name in names if f"{name}_ms" in job}
 
 
-def consumer_options():
-    start = "latest" if job.get("latest") else "earliest"
-    return {"start": start, **options("group", "commit_interval", "job_timeout", "session_timeout", "instance_id")}
+def insert(records):
+    """Returns the seconds until the commit."""
+    emit("inserted", size=len(records))
+    return 3600 if records[-1].text() == job.get("hangs_after") else 0
+
+
+def consumer_options(on_assigned, on_revoked):
+    found = options("group", "commit_interval", "job_timeout", "session_timeout", "instance_id")
+    found |= {"on_assigned": on_assigned, "on_revoked": on_revoked} if job.get("notices") else {}
+    return {"start": "latest" if job.get("latest") else "earliest", "auto_commit": "commit_every" not in job, **found}
+
+
+def assigned(consumer, partitions):
+    emit("assigned", partitions=[one.partition for one in partitions])
+    for one in partitions if "seek_to" in job else ():
+        consumer.seek(*one, job["seek_to"])
+
+
+def watch_health(consumer):
+    def watch():
+        while True:
+            health = consumer.health()
+            emit("health", problem=health.problem, partitions=len(health.partitions))
+            time.sleep(0.1)
+
+    if job.get("health"):
+        threading.Thread(target=watch, daemon=True).start()
+
+
+def batch_options():
+    return {"max_records": job["batch_records"], "max_wait": job["batch_wait_ms"] / 1000}
+
+
+def report_failure(delivery):
+    try:
+        delivery.result()
+    except thalweg.Error as error:
+        emit_error("failed", error)
+
+
+def emit_settings(described, configs, answer):
+    settings = {"retention": configs["retention.ms"], "segment": configs["segment.ms"]}
+    emit("topic", partitions=len(described.partitions), stub=answer.results[0].topic.name, **settings)
+
+
+def export_spans():
+    from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+
+    class Printer(SpanProcessor):
+        def on_end(self, span):
+            ids = {"id": span.context.span_id, "parent": span.parent and span.parent.span_id}
+            links = [link.context.span_id for link in span.links]
+            emit(
+                "span",
+                name=span.name,
+                kind=span.kind.name.lower(),
+                attributes=dict(span.attributes),
+                links=links,
+                **ids,
+            )
+
+    provider = TracerProvider()
+    provider.add_span_processor(Printer())
+    trace.set_tracer_provider(provider)
 
 
 def read_options():
@@ -87,7 +160,12 @@ def read_options():
     return {"start": "earliest" if start is None else start, "until_end": True}
 
 
+RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(1, timezone.utc)]
+
+
 def run(main):
+    if job.get("spans"):
+        export_spans()
     if "trace_id" in job:
         span = trace.SpanContext(int(job["trace_id"], 16), 1, False, trace.TraceFlags(1))
         context.attach(trace.set_span_in_context(trace.NonRecordingSpan(span)))

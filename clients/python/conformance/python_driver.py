@@ -10,6 +10,10 @@ import events
 from events import emit, emit_error, emit_record, job, options, topic
 
 import thalweg
+from thalweg.v1.admin_pb2 import DescribeTopicsRequest
+from thalweg.v1.admin_pb2_grpc import AdminServiceStub
+
+consumer = None
 
 
 def report(number, delivery):
@@ -34,22 +38,47 @@ def produce(client):
 
 def handle(record):
     emit_record("began", record)
-    time.sleep(events.seconds_of_work(record))
+    time.sleep(events.seconds_of_work(record, consumer))
     emit_record("finished", record)
 
 
 def join(client):
-    consumer = client.consumer(topic, **events.consumer_options())
+    global consumer
+
+    def revoked(partitions):
+        emit("revoked", partitions=[one.partition for one in partitions])
+        if "commit_every" in job:
+            consumer.commit()
+
+    consumer = client.consumer(topic, **events.consumer_options(lambda got: events.assigned(consumer, got), revoked))
+    events.watch_health(consumer)
     signal.signal(signal.SIGTERM, lambda *_: consumer.stop())
     return consumer
 
 
+def handle_batch(records):
+    for record in records:
+        handle(record)
+    time.sleep(events.insert(records))
+    if "commit_every" in job:
+        consumer.commit()
+
+
 def consume(client):
+    run_options = options("concurrency", "dead_letter", "retry_pause")
     if job.get("loop"):
+        collected = []
         for record in join(client):
             handle(record)
+            collected += [record] if "commit_every" in job else []
+            if len(collected) == job.get("commit_every"):
+                time.sleep(events.insert(collected))
+                consumer.commit(collected)
+                collected.clear()
+    elif "batch_records" in job:
+        join(client).run_batches(handle_batch, **events.batch_options(), **run_options)
     else:
-        join(client).run(handle, **options("concurrency", "dead_letter"))
+        join(client).run(handle, **run_options)
 
 
 def transform(client):
@@ -57,7 +86,7 @@ def transform(client):
         transaction.send(job["to"], record.value, partition=record.partition)
         handle(record)
 
-    join(client).transform(client.transactional_producer(job["transactional_id"]), copy)
+    join(client).transform(client.transactional_producer(job["transactional_id"], **options("delivery_timeout")), copy)
 
 
 def transactions(client):
@@ -84,6 +113,51 @@ def topics(client):
     client.delete_topic(topic)
 
 
+def limits(client):
+    producer = client.producer(topic, **options("delivery_timeout"))
+    # Without tasks, only the delivery timeout limits a transaction.
+    transactional = client.transactional_producer(topic, delivery_timeout=1)
+
+    def transact():
+        with transactional.transaction() as transaction:
+            transaction.send(topic, "x")
+
+    producer.send("before").result()
+    emit("written")
+    sys.stdin.read()
+    delivery = producer.send("during")
+    delivery.add_done_callback(events.report_failure)
+    waits = {"result": delivery.result, "flush": producer.flush, "transaction": lambda _: transact()}
+    for name, wait in (waits | {"close": client.close}).items():
+        try:
+            wait(2)
+        except thalweg.Error as error:
+            emit_error("ended", error, wait=name)
+
+
+def closed_transaction(client):
+    with client.transactional_producer(topic, transaction_timeout=600).transaction() as transaction:
+        transaction.send(topic, "open").result()
+        client.close()
+
+
+def administration(client):
+    for target in events.RESETS:
+        client.reset_group(job["group"], topic, target)
+        emit("lag", lags=[one.lag for one in client.group_lag(job["group"])])
+    for _ in range(2):
+        client.grow_topic(topic, 3)
+    client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
+    answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
+    events.emit_settings(client.describe_topic(topic), client.topic_configs(topic), answer)
+
+
+def testing(_):
+    emit_record("finished", thalweg.testing.make_record("made"))
+    with thalweg.testing.start_dev() as server, thalweg.Client(server.address) as client:
+        emit("server", address=server.address, topics=len(client.list_topics()))
+
+
 def write_many(client):
     value = b"x" * job["size"]
     emit("began")
@@ -104,7 +178,7 @@ def read_many(client):
 
 
 def main():
-    with thalweg.Client(job["addresses"]) as client:
+    with thalweg.Client(job["addresses"], **options("timeout")) as client:
         globals()[job["job"]](client)
 
 

@@ -1,9 +1,11 @@
 """What only the Python library has. scripts/check-conformance runs these tests with a server."""
 
 import asyncio
+import gc
 import os
 import subprocess
 import sys
+import threading
 import time
 import unittest
 import uuid
@@ -144,3 +146,84 @@ else:
         self.assertRaisesRegex(ValueError, "dead-letter", consumer.run, print, dead_letter=self.topic)
         self.assertRaisesRegex(ValueError, "no effect", thalweg.Client, tls=False, tls_ca_file="ca.crt")
         self.assertRaisesRegex(TypeError, "function", consumer.run, None)
+        self.assertRaisesRegex(TypeError, "text", self.client.consumer, self.topic, group="g", commit_interval="5")
+
+    async def test_a_handler_that_cannot_have_run_commits_nothing(self):
+        def generator(_):
+            yield
+
+        async def forgets_await(_):
+            return asyncio.sleep(0)
+
+        self.write()
+        for handler in (generator, lambda record: generator(record)):
+            with self.assertRaisesRegex(TypeError, "yield"):
+                self.client.consumer(self.topic, group=self.topic).run(handler, dead_letter=self.other)
+            with self.assertRaisesRegex(TypeError, "yield"):
+                await self.aio.consumer(self.topic, group=self.topic).run_batches(handler, max_wait=0)
+        with self.assertRaisesRegex(TypeError, "await"):
+            await self.aio.consumer(self.topic, group=self.topic).run(forgets_await)
+        self.assert_uncommitted()
+
+    async def test_a_failed_send_of_another_task_or_thread_prevents_the_commit(self):
+        with self.assertRaisesRegex(thalweg.Error, "MESSAGE_TOO_LARGE"):
+            async with self.aio.transactional_producer(self.topic, buffer_bytes=999).transaction() as transaction:
+                sends = [transaction.send(self.topic, value) for value in ("small", LARGE)]
+                await asyncio.gather(*sends, return_exceptions=True)
+        producer = self.client.transactional_producer(self.topic, buffer_bytes=999)
+        with (
+            self.assertRaisesRegex(thalweg.Error, "MESSAGE_TOO_LARGE"),
+            producer.transaction() as transaction,
+            ThreadPoolExecutor() as pool,
+        ):
+            pool.map(transaction.send, [self.topic] * 2, ["small", LARGE])
+        with producer.transaction() as transaction:
+            self.assertRaises(thalweg.Error, transaction.send, self.topic, LARGE)
+            transaction.send(self.topic, "instead")
+        self.assertEqual(self.read_to_marker(self.topic), ["instead"])
+
+    async def test_a_cancelled_transaction_is_aborted_and_the_next_one_begins(self):
+        producer, sent = self.aio.transactional_producer(self.topic), asyncio.Event()
+
+        async def write(value, seconds):
+            async with producer.transaction() as transaction:
+                await (await transaction.send(self.topic, value))
+                sent.set()
+                await asyncio.sleep(seconds)
+
+        tasks = [asyncio.create_task(write("cancelled", 600)) for _ in range(3)]
+        await sent.wait()
+        for task in tasks:
+            task.cancel()
+        await write("committed", 0)
+        self.assertEqual(self.read_to_marker(self.topic), ["committed"])
+
+    async def test_calls_at_the_same_time_share_one_lookup(self):
+        producer = self.aio.producer("missing")
+        # A lookup of an unknown topic takes two seconds, so one for each call would exceed the limit.
+        sends = asyncio.gather(*(producer.send("x") for _ in range(200)), return_exceptions=True)
+        self.assertEqual({error.code for error in await asyncio.wait_for(sends, 120)}, {"UNKNOWN_TOPIC"})
+
+    async def test_event_loops_share_a_producer(self):
+        producer = self.aio.producer(self.topic, buffer_bytes=200)
+
+        async def view():
+            return (await (await producer.send("x" * 50))).offset
+
+        with ThreadPoolExecutor(6) as pool:
+            self.assertEqual(sorted(pool.map(lambda _: asyncio.run(view()), range(30))), list(range(30)))
+
+    async def test_dropped_producers_leave_no_threads_and_their_failures_are_told(self):
+        with (
+            self.assertLogs("thalweg") as logs,
+            self.assertRaisesRegex(thalweg.Error, "MESSAGE_TOO_LARGE"),
+            thalweg.Client(ADDRESS) as client,
+        ):
+            for value in ["x"] * 20 + [LARGE]:
+                client.producer(self.topic).send(value)
+            for thread in threading.enumerate():
+                if thread.name == "thalweg-producer":
+                    thread.join(60)
+                    self.assertFalse(thread.is_alive())
+            gc.collect()
+        self.assertIn("1 record(s) failed", logs.output[0])

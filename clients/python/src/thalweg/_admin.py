@@ -1,13 +1,17 @@
-"""Creates, lists, describes and deletes topics."""
+"""Manages topics, and the offsets of groups."""
 
-import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal
 
-from ._connection import Connection
+from google.protobuf.message import Message
+
+from ._connection import Connection, Response
 from ._errors import Error, from_field
-from .v1 import admin_pb2, cluster_pb2
+from ._waiting import now, sleep
+from .v1 import admin_pb2, cluster_pb2, consumer_pb2, group_pb2
 
 # A topic that was created through another broker can be unknown for a moment.
 _NEW_TOPIC_SECONDS = 2.0
@@ -35,6 +39,33 @@ class Topic:
     """The settings that differ from their defaults."""
 
 
+@dataclass(frozen=True)
+class PartitionLag:
+    """How far a group has read one partition. A number that is not known is None."""
+
+    topic: str
+    partition: int
+    committed: int | None
+    """The next offset to read."""
+    end: int | None
+    lag: int | None
+
+
+ResetTarget = Literal["earliest", "latest"] | int | datetime
+"""Where a group goes on: at an end of each partition, at an offset, or at a time."""
+
+
+def _call(connection: Connection, method: str, request: Message, response: type[Response]) -> Response:
+    """Makes a call. It waits only a moment for a topic that is unknown."""
+    patience = now() + _NEW_TOPIC_SECONDS
+
+    def on_retry(cause: Error) -> None:
+        if cause.code == "UNKNOWN_TOPIC" and now() > patience:
+            raise cause
+
+    return connection.call(method, request, response, on_retry=on_retry)
+
+
 def create_topic(
     connection: Connection,
     name: str,
@@ -48,12 +79,12 @@ def create_topic(
         name=name,
         partitions=partitions,
         replication_factor=replication_factor,
-        configs=configs,
+        configs={key: str(value) for key, value in (configs or {}).items()},
         request_id=uuid.uuid4().hex,
     )
     request = admin_pb2.CreateTopicsRequest(topics=[topic])
     try:
-        connection.call("AdminService/CreateTopics", request, admin_pb2.CreateTopicsResponse)
+        _call(connection, "AdminService/CreateTopics", request, admin_pb2.CreateTopicsResponse)
     except Error as error:
         if not (exist_ok and error.code == "TOPIC_ALREADY_EXISTS"):
             raise
@@ -64,7 +95,7 @@ def list_topics(connection: Connection) -> list[str]:
     request = admin_pb2.ListTopicsRequest()
     names: list[str] = []
     while True:
-        page = connection.call("AdminService/ListTopics", request, admin_pb2.ListTopicsResponse)
+        page = _call(connection, "AdminService/ListTopics", request, admin_pb2.ListTopicsResponse)
         names += (topic.name for topic in page.topics)
         if not page.next_page_token:
             return names
@@ -74,7 +105,9 @@ def list_topics(connection: Connection) -> list[str]:
 def describe_topic(connection: Connection, name: str) -> Topic:
     """Describes a topic."""
     request = admin_pb2.DescribeTopicsRequest(names=[name])
-    topic = _found(connection.call("AdminService/DescribeTopics", request, admin_pb2.DescribeTopicsResponse).results[0])
+    topic = _found(
+        _call(connection, "AdminService/DescribeTopics", request, admin_pb2.DescribeTopicsResponse).results[0]
+    )
     partitions = [
         Partition(one.partition, one.leader_id if one.leader_id >= 0 else None, list(one.replicas), list(one.isr))
         for one in topic.partitions
@@ -86,26 +119,94 @@ def delete_topic(connection: Connection, name: str) -> None:
     """Deletes a topic."""
     request = admin_pb2.DeleteTopicsRequest(names=[name])
     try:
-        connection.call("AdminService/DeleteTopics", request, admin_pb2.DeleteTopicsResponse)
+        _call(connection, "AdminService/DeleteTopics", request, admin_pb2.DeleteTopicsResponse)
     except Error as error:
         # An attempt without an answer may have deleted the topic.
         if not (error.maybe_written and error.code == "UNKNOWN_TOPIC"):
             raise
 
 
+def grow_topic(connection: Connection, name: str, partitions: int) -> None:
+    """Raises the number of partitions."""
+    request = admin_pb2.CreatePartitionsRequest(topic=name, total_partitions=partitions)
+    try:
+        _call(connection, "AdminService/CreatePartitions", request, admin_pb2.CreatePartitionsResponse)
+    except Error as error:
+        if error.code != "INVALID_PARTITIONS" or len(describe_topic(connection, name).partitions) != partitions:
+            raise
+
+
+def topic_configs(connection: Connection, name: str) -> dict[str, str]:
+    """Reads all settings of a topic."""
+    request = admin_pb2.DescribeConfigsRequest(topic=name)
+    answer = _call(connection, "AdminService/DescribeConfigs", request, admin_pb2.DescribeConfigsResponse)
+    return {entry.name: entry.value for entry in answer.configs}
+
+
+def configure_topic(connection: Connection, name: str, configs: Mapping[str, str | None]) -> None:
+    """Changes settings of a topic."""
+    request = admin_pb2.AlterConfigsRequest(
+        topic=name,
+        set={key: str(value) for key, value in configs.items() if value is not None},
+        unset=[key for key, value in configs.items() if value is None],
+    )
+    _call(connection, "AdminService/AlterConfigs", request, admin_pb2.AlterConfigsResponse)
+
+
+def group_lag(connection: Connection, group: str) -> list[PartitionLag]:
+    """Describes the partitions of a group."""
+    request = group_pb2.DescribeGroupsRequest(group_ids=[group])
+    result = _call(connection, "GroupService/DescribeGroups", request, group_pb2.DescribeGroupsResponse).groups[0]
+    if result.HasField("error"):
+        raise from_field(result.error)
+    return [
+        PartitionLag(
+            one.topic,
+            one.partition,
+            one.committed_offset if one.HasField("committed_offset") else None,
+            one.log_end_offset if one.HasField("log_end_offset") else None,
+            one.lag if one.HasField("lag") else None,
+        )
+        for one in result.group.partitions
+    ]
+
+
+def reset_group(
+    connection: Connection, group: str, topic: str, to: ResetTarget, partitions: Sequence[int] | None
+) -> None:
+    """Moves the committed offsets of a group."""
+    if partitions is not None and not partitions:
+        raise ValueError("partitions is empty; omit it to reset all partitions")
+    request = group_pb2.ResetOffsetsRequest(group_id=group)
+    request.topics.add(topic=topic, partitions=partitions)
+    if isinstance(to, datetime):
+        request.position.spec = consumer_pb2.OFFSET_SPEC_TIMESTAMP
+        request.position.timestamp_ms = round(to.timestamp() * 1000)
+    elif isinstance(to, int):
+        request.offset = to
+    elif to in ("earliest", "latest"):
+        is_start = to == "earliest"
+        request.position.spec = consumer_pb2.OFFSET_SPEC_EARLIEST if is_start else consumer_pb2.OFFSET_SPEC_LATEST
+    else:
+        raise ValueError(f'to must be "earliest", "latest", an offset or a datetime, not {to!r}')
+    for result in _call(connection, "GroupService/ResetOffsets", request, group_pb2.ResetOffsetsResponse).results:
+        if result.HasField("error"):
+            raise from_field(result.error)
+
+
 def metadata(connection: Connection, name: str, deadline: float | None = None) -> admin_pb2.Topic:
     """Returns what the broker knows about a topic. It needs no right to administer, and no controller."""
     request = cluster_pb2.MetadataRequest(topics=[name])
-    patience = time.monotonic() + _NEW_TOPIC_SECONDS
+    patience = now() + _NEW_TOPIC_SECONDS
     while True:
         try:
             answer = connection.call("ClusterService/Metadata", request, cluster_pb2.MetadataResponse, deadline)
         except Error as error:
             error.maybe_written = False
             raise
-        if not answer.topics[0].error.retriable or time.monotonic() > patience:
+        if not answer.topics[0].error.retriable or now() > patience:
             return _found(answer.topics[0])
-        time.sleep(0.1)
+        sleep(0.1)
 
 
 def _found(result: admin_pb2.DescribeTopicResult) -> admin_pb2.Topic:

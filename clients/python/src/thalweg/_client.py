@@ -1,24 +1,31 @@
 """The client, which makes all other objects."""
 
 import atexit
-import os
+import math
 import weakref
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from typing import Any, TypeVar
 
 from typing_extensions import Self, Unpack
 
 from . import _admin
-from ._admin import Topic
+from ._admin import PartitionLag, ResetTarget, Topic
 from ._connection import Connection
 from ._consumer import Consumer
+from ._errors import Error, log
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._producer import Producer
 from ._reader import Reader
 from ._records import Record
 from ._sender import Sender
+from ._stubs import StubChannel
 from ._subscription import Subscription
 from ._transaction import TransactionalProducer
+from ._waiting import deadline_in, now
+
+Stub = TypeVar("Stub")
+Item = TypeVar("Item")
 
 
 class Client:
@@ -30,14 +37,18 @@ class Client:
 
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         self._connection = Connection(addresses, options)
-        # The threads of a sender keep it alive until it is closed.
+        self._connection.owner = self
+        # The threads of a sender keep it alive while it has records.
         self._senders: weakref.WeakSet[Sender] = weakref.WeakSet()
+        self._transactional: weakref.WeakSet[TransactionalProducer] = weakref.WeakSet()
         self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
-        atexit.register(self._close_at_exit)
+        _clients.add(self)
 
     def producer(self, topic: str, **options: Unpack[ProducerOptions]) -> Producer:
         """Returns a producer for the topic. Keep it for many records."""
-        return Producer(self._sender(options), topic)
+        sender = Sender(self._connection, options)
+        self._senders.add(sender)
+        return Producer(sender, topic)
 
     def transactional_producer(
         self, transactional_id: str, *, transaction_timeout: float = 60.0, **options: Unpack[ProducerOptions]
@@ -46,13 +57,10 @@ class Client:
 
         The cluster aborts a transaction that is open for longer than `transaction_timeout` seconds.
         """
-        sender = self._sender(options, transactional_id)
-        return TransactionalProducer(self._connection, sender, transactional_id, transaction_timeout)
-
-    def _sender(self, options: ProducerOptions, transactional_id: str = "") -> Sender:
         sender = Sender(self._connection, options, transactional_id)
-        self._senders.add(sender)
-        return sender
+        producer = TransactionalProducer(self._connection, sender, transactional_id, transaction_timeout)
+        self._transactional.add(producer)
+        return producer
 
     def consumer(self, topics: str | Sequence[str], *, group: str, **options: Unpack[ConsumerOptions]) -> Consumer:
         """Returns a member of the group. The members share the partitions of the topics."""
@@ -89,26 +97,77 @@ class Client:
         """Deletes a topic with all its records."""
         _admin.delete_topic(self._connection, name)
 
-    def close(self) -> None:
+    def grow_topic(self, name: str, partitions: int) -> None:
+        """Adds partitions until the topic has this many. Keys then go to other partitions than before."""
+        _admin.grow_topic(self._connection, name, partitions)
+
+    def topic_configs(self, name: str) -> dict[str, str]:
+        """Returns all settings of a topic, also those that have their defaults."""
+        return _admin.topic_configs(self._connection, name)
+
+    def configure_topic(self, name: str, configs: Mapping[str, str | None]) -> None:
+        """Changes these settings of a topic. None brings a default back."""
+        _admin.configure_topic(self._connection, name, configs)
+
+    def group_lag(self, group: str) -> list[PartitionLag]:
+        """Returns how far a group has read each of its partitions."""
+        return _admin.group_lag(self._connection, group)
+
+    def reset_group(self, group: str, topic: str, to: ResetTarget, *, partitions: Sequence[int] | None = None) -> None:
+        """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
+        _admin.reset_group(self._connection, group, topic, to, partitions)
+
+    def stub(self, kind: Callable[[Any], Stub]) -> Stub:
+        """Returns a generated stub, such as `AdminServiceStub`, that uses this client's connection and credentials.
+
+        Its calls are not retried. Unary calls raise `Error`, and streams raise `grpc.RpcError`.
+        """
+        return kind(StubChannel(self._connection))
+
+    def close(self, timeout: float | None = None) -> None:
         """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`.
 
-        A handler or a signal handler must call `Consumer.stop` instead.
+        It aborts open transactions. The records that are left after `timeout` seconds fail. A handler or a signal
+        handler must call `Consumer.stop` instead.
         """
-        atexit.unregister(self._close_at_exit)
+        deadline = deadline_in(timeout)
+
+        def close(part: Consumer | Producer | TransactionalProducer) -> None:
+            part.close(None if deadline == math.inf else max(deadline - now(), 0))
+
+        _clients.discard(self)
+        consumers = _items(self._consumers)
+        for consumer in consumers:
+            consumer.stop()
+        producers = [Producer(sender, "") for sender in _items(self._senders)]
         with ExitStack() as stack:
             stack.callback(self._connection.close)
-            for sender in list(self._senders):
-                stack.callback(Producer(sender, "").close)
-            for consumer in list(self._consumers):
-                stack.callback(consumer.close)
-
-    def _close_at_exit(self) -> None:
-        """Writes the buffered records of a client that was not closed. A forked process has none of its threads."""
-        if self._connection.pid in (None, os.getpid()):
-            self.close()
+            for parts in (producers, _items(self._transactional), consumers):
+                for part in parts:
+                    stack.callback(close, part)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+_clients: weakref.WeakSet[Client] = weakref.WeakSet()
+
+
+def _items(shared: weakref.WeakSet[Item]) -> list[Item]:
+    """Copies a set that other threads may change."""
+    while True:
+        with suppress(RuntimeError):
+            return list(shared)
+
+
+@atexit.register
+def _close_all() -> None:
+    """Ends the clients that the program has not closed."""
+    for client in _items(_clients):
+        try:
+            client.close()
+        except Error as error:
+            log.error("closing a client at the end of the program: %s", error)

@@ -4,7 +4,8 @@ import os
 import random
 import re
 import threading
-import time
+import weakref
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from os import PathLike
 from pathlib import Path
@@ -13,8 +14,11 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from ._errors import Error, from_status, log
+from ._environment import note_inherited_channel, prepare_grpc, proxy_for, running_calls, uses_gevent
+from ._errors import Error, copy, from_status, log
+from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
+from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
 from .v1 import group_pb2
 
 Response = TypeVar("Response", bound=Message)
@@ -43,7 +47,8 @@ def backoff(failures: int) -> float:
 class Link(NamedTuple):
     """A channel to one address."""
 
-    address: str
+    name: str
+    """The address, and the proxy if there is one."""
     channel: grpc.Channel
 
 
@@ -60,34 +65,56 @@ class Connection:
         self.timeout = options.get("timeout", 30.0)
         self._credentials = _tls(options)
         self._token = _token(options)
-        self._lock = threading.Lock()
         self._current: Link | None = None
-        self.pid: int | None = None
-        """The process that made the first call."""
-        self._closed = threading.Event()
+        self._is_closed = self._has_connected = False
+        self._has_green_locks = uses_gevent()
+        self.last_failure: Error | None = None
+        """The newest failure of any call."""
+        self.failed_senders: deque[object] = deque(maxlen=100)
+        """Keeps dropped producers alive, so that `Client.close` can raise their failures."""
+        self.owner: object = None
+        """Lives as long as anything uses the connection."""
+        self._reset()
+        _connections.add(self)
+
+    def _reset(self) -> None:
+        """Makes what a forked process cannot inherit."""
+        if self._has_connected and not self._is_closed:
+            note_inherited_channel()
+        if self._current:
+            # Closing it would disturb the parent.
+            _inherited.append(self._current)
+        self._current, self._lock, self.failures = None, threading.Lock(), FailureLog()
 
     def check_usable(self) -> None:
-        """Fails after `close`, and in a process that was forked after the first call. gRPC hangs there."""
-        if self._closed.is_set():
+        """Fails after `close`, and if the client's locks would block all greenlets."""
+        if not self._has_green_locks and uses_gevent():
+            advice = "create it afterwards, or start gunicorn without --preload"
+            raise Error("UNSUPPORTED", f"the client was created before gevent has patched the process; {advice}")
+        if self._is_closed:
             raise Error("CLOSED", "the client is closed")
-        self.pid = self.pid or os.getpid()
-        if self.pid != os.getpid():
-            raise Error("CLOSED", "the client was used before a fork; create a client in each process")
 
-    def _link(self) -> Link:
+    def link(self) -> Link:
+        """Returns the channel to the current address."""
         with self._lock:
             self.check_usable()
             if not self._current:
+                prepare_grpc()
+                self._has_connected = True
+                clock.keep_ticking(self)
                 address = self._addresses[0]
+                proxy = proxy_for(address)
+                options = [*_CHANNEL_OPTIONS, ("grpc.enable_http_proxy", int(bool(proxy)))]
                 channel = (
-                    grpc.secure_channel(f"dns:///{address}", self._credentials, _CHANNEL_OPTIONS)
+                    grpc.secure_channel(f"dns:///{address}", self._credentials, options)
                     if self._credentials
-                    else grpc.insecure_channel(f"dns:///{address}", _CHANNEL_OPTIONS)
+                    else grpc.insecure_channel(f"dns:///{address}", options)
                 )
-                self._current = Link(address, channel)
+                self._current = Link(f"{address} through the proxy {proxy}" if proxy else address, channel)
             return self._current
 
-    def _metadata(self) -> tuple[tuple[str, str], ...]:
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """Returns the headers of a call."""
         if not self._token:
             return ()
         try:
@@ -101,7 +128,8 @@ class Connection:
 
     def failed(self, link: Link, status: grpc.RpcError) -> Error:
         """Converts the status. Moves to the next address if the fault may be one of this address."""
-        error = from_status(status, link.address)
+        error = from_status(status, link.name)
+        self.last_failure = copy(error)
         with self._lock:
             if error.code in ("CONNECTION_FAILED", "SHUTTING_DOWN") and self._current is link:
                 # A failed channel is not used again: with older versions of gRPC, it may never reconnect. It is
@@ -110,34 +138,58 @@ class Connection:
                 self._addresses.append(self._addresses.pop(0))
         return error
 
-    def call(self, method: str, request: Message, response: type[Response], deadline: float | None = None) -> Response:
+    def call(
+        self,
+        method: str,
+        request: Message,
+        response: type[Response],
+        deadline: float | None = None,
+        on_retry: Callable[[Error], None] | None = None,
+    ) -> Response:
         """Makes a unary call, such as "AdminService/ListTopics", and retries it until the deadline.
 
-        The request must be safe to repeat. The deadline is a value of `time.monotonic`.
+        The request must be safe to repeat. `on_retry` gets each failure that is retried, and may raise it.
         """
-        began = time.monotonic()
+        began = now()
         deadline = began + self.timeout if deadline is None else deadline
         payload, failures, maybe_written, has_warned = request.SerializeToString(), 0, False, False
+        cause: Error | None = None
         while True:
             try:
                 return response.FromString(self._attempt(method, payload, deadline))
             except Error as error:
-                failures += 1
-                maybe_written = error.maybe_written = maybe_written or error.maybe_written
-                pause = backoff(failures)
-                if not error.retriable or time.monotonic() + pause >= deadline:
+                # An attempt that only ran out of time tells less than the one before.
+                cause = cause if cause and error.retriable and now() >= deadline - 0.01 else copy(error)
+                maybe_written = cause.maybe_written = maybe_written or error.maybe_written
+                if isinstance(error, Cancelled) or not error.retriable:
+                    error.maybe_written = maybe_written
                     raise
-                if not has_warned and time.monotonic() - began > _WARN_AFTER:
-                    has_warned = True
-                    log.warning("%s fails; retrying: %s", method, error)
-                self._closed.wait(pause)
+            failures += 1
+            if on_retry:
+                on_retry(cause)
+            if now() + (pause := backoff(failures)) >= deadline:
+                raise cause
+            if not has_warned and now() - began > _WARN_AFTER:
+                has_warned = True
+                log.warning("%s fails; retrying: %s", method, cause)
+            sleep_until(lambda: self._is_closed, now() + pause)
 
     def _attempt(self, method: str, payload: bytes, deadline: float) -> bytes:
-        link = self._link()
-        timeout = min(deadline - time.monotonic(), _ATTEMPT_TIMEOUT)
+        link = self.link()
+        timeout = min(deadline - now(), _ATTEMPT_TIMEOUT)
         call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = link.channel.unary_unary(f"/thalweg.v1.{method}")
+        metadata = self.metadata()
         try:
-            return call(payload, timeout=timeout, metadata=self._metadata())
+            with running_calls():
+                if not cancellation.get():
+                    return call(payload, timeout=timeout, metadata=metadata)
+                running, done = call.future(payload, timeout=timeout, metadata=metadata), threading.Event()
+                running.add_done_callback(lambda _: done.set())
+                try:
+                    wait(done.wait)
+                    return running.result()
+                finally:
+                    running.cancel()
         except grpc.RpcError as status:
             raise self.failed(link, status) from None
         except ValueError:
@@ -147,17 +199,31 @@ class Connection:
 
     def subscribe(self, requests: Iterator[group_pb2.SubscribeRequest]) -> tuple[Link, Any]:
         """Opens a Subscribe stream. Returns its link, and gRPC's iterator of events, which has `cancel`."""
-        link = self._link()
+        link = self.link()
         encode, decode = group_pb2.SubscribeRequest.SerializeToString, group_pb2.SubscribeResponse.FromString
         call = link.channel.stream_stream("/thalweg.v1.GroupService/Subscribe", encode, decode)
-        return link, call(requests, metadata=self._metadata())
+        return link, call(requests, metadata=self.metadata())
 
     def close(self) -> None:
         """Closes the connection. Later calls fail."""
         with self._lock:
-            self._closed.set()
+            self._is_closed = True
             if self._current:
                 self._current.channel.close()
+        clock.users.discard(self)
+        self.failures.flush()
+
+
+_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+_inherited: list[Link] = []
+
+
+def _reset_all() -> None:
+    for connection in _connections:
+        connection._reset()
+
+
+after_fork(_reset_all)
 
 
 def _read(path: str | PathLike[str]) -> str:

@@ -14,7 +14,7 @@ class Error(Exception):
 
     code: str
     """A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
-    HANDLER_FAILED, JOB_TIMED_OUT and CLOSED."""
+    HANDLER_FAILED, JOB_TIMED_OUT, WAIT_TIMED_OUT and CLOSED."""
     message: str
     """The cause, for people."""
     retriable: bool
@@ -28,6 +28,15 @@ class Error(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
+
+
+class PermanentError(Exception):
+    """Raise it in a handler if further attempts cannot succeed, for example because the record is malformed."""
+
+
+def copy(error: Error) -> Error:
+    """Returns an equal error without a traceback, which would keep records in memory."""
+    return Error(error.code, error.message, error.retriable, error.maybe_written)
 
 
 def from_status(status: grpc.RpcError, address: str) -> Error:

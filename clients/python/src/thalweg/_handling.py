@@ -1,16 +1,17 @@
 """What `Consumer` and `aio.Consumer` do around a call of the application's handler."""
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager, nullcontext
-
-from opentelemetry import trace
+import inspect
+import math
+from collections.abc import Iterator, Sequence
 
 from ._connection import Connection
-from ._errors import Error, log
+from ._errors import Error, PermanentError, log
 from ._member import Job
+from ._options import RunOptions, check_names
 from ._records import Data, Record
 from ._sender import Sender
 from ._subscription import Subscription
+from ._waiting import Cancelled, now, sleep
 
 # The most records of one transaction.
 TRANSACTION_RECORDS = 500
@@ -18,73 +19,138 @@ TRANSACTION_RECORDS = 500
 TRANSACTION_SECONDS = 1.0
 # After so many transactions in a row have timed out, the next one would too.
 _MAX_TIMEOUTS = 3
-_UNTRACED = nullcontext()
+_YIELDS = "the handler has `yield`, so calling it runs none of its code"
 
 
-def traced(record: Record) -> AbstractContextManager[object]:
-    """Returns a block in which new spans and records continue the record's trace."""
-    if not record.headers or not record.header("traceparent"):
-        return _UNTRACED
-    return trace.use_span(trace.get_current_span(record.trace_context()), record_exception=False)
-
-
-def handler_failed(record: Record, cause: BaseException) -> Error:
-    """Returns the error with which a consumer stops at a record."""
-    place = f"{record.topic}-{record.partition} at offset {record.offset}"
-    error = Error("HANDLER_FAILED", f"{place}: {type(cause).__name__}: {cause}")
+def handler_failed(records: Sequence[Record], cause: BaseException) -> Error:
+    """Returns the error with which a consumer stops at a record or a batch."""
+    place = f"{records[0].topic}-{records[0].partition} at offset {records[0].offset}"
+    more = f" and {len(records) - 1} more" if len(records) > 1 else ""
+    error = Error("HANDLER_FAILED", f"{place}{more}: {type(cause).__name__}: {cause}")
     error.__cause__ = cause
     return error
 
 
-class Retries:
-    """Decides about records whose handler has failed."""
+class Run:
+    """The settings of `run` or `run_batches`. It decides about records whose handler has failed."""
 
     def __init__(
-        self, connection: Connection, topics: Sequence[str], concurrency: int, attempts: int, dead_letter: str | None
+        self,
+        connection: Connection,
+        subscription: Subscription,
+        options: RunOptions,
+        max_records: int = 1,
+        max_wait: float | None = None,
     ) -> None:
-        if concurrency < 1 or attempts < 1:
+        check_names(options, RunOptions)
+        self._subscription, self.max_records, self.max_wait = subscription, max_records, max_wait
+        self.concurrency, self._attempts = options.get("concurrency", 1), options.get("attempts", 3)
+        self._first_pause = options.get("retry_pause", 0.2)
+        self._longest_pause = options.get("max_retry_pause", max(10.0, self._first_pause))
+        self.dead_letter = options.get("dead_letter")
+        if self.concurrency < 1 or self._attempts < 1:
             raise ValueError("concurrency and attempts must be at least 1")
-        if dead_letter in topics:
+        if max_records < 1 or not all(0 <= one < math.inf for one in (max_wait or 0, self._first_pause)):
+            raise ValueError("max_records must be at least 1, and max_wait and retry_pause at least 0")
+        if self.dead_letter in subscription.topics:
             raise ValueError("the consumer reads its dead-letter topic, so a failed record would come back for ever")
-        self._attempts, self._dead_letter = attempts, dead_letter
-        self.sender = Sender(connection, {"linger": 0.0, "buffer_bytes": 64 << 20})
-        if dead_letter is not None:
-            try:
-                self.sender.look_up(dead_letter)
-            except Error as error:
-                raise Error(error.code, f"the dead-letter topic: {error.message}", error.retriable) from None
+        self._sender = Sender(connection, {"linger": 0.0, "buffer_bytes": 64 << 20})
+        subscription.has_many_workers = self.concurrency > 1
 
-    def pause(self, record: Record, cause: Exception, attempt: int) -> float | None:
+    def prepare(self) -> bool:
+        """Checks that the dead-letter topic exists, as soon as the cluster answers. Returns false after a stop."""
+        topic = self.dead_letter
+        try:
+            return topic is None or self._subscription.prepare(lambda: self._sender.look_up(topic, now()))
+        except Error as error:
+            raise Error(error.code, f"the dead-letter topic: {error.message}", error.retriable) from None
+
+    def pause(self, records: Sequence[Record], cause: Exception, attempt: int) -> float | None:
         """Returns the seconds before the next attempt, or None after the last attempt."""
-        is_last = attempt >= self._attempts
-        traceback = cause if is_last and self._dead_letter else None
-        log.warning("attempt %d of %d: %s", attempt, self._attempts, handler_failed(record, cause), exc_info=traceback)
-        return None if is_last else min(0.1 * 2.0 ** min(attempt, 7), 10.0)
+        is_last = attempt >= self._attempts or isinstance(cause, PermanentError)
+        traceback = cause if is_last and self.dead_letter else None
+        log.warning("attempt %d of %d: %s", attempt, self._attempts, handler_failed(records, cause), exc_info=traceback)
+        return None if is_last else min(self._first_pause * 2.0 ** min(attempt - 1, 64), self._longest_pause)
 
-    def give_up(self, record: Record, cause: Exception) -> None:
-        """Writes the record to the dead-letter topic and waits for the acknowledgement. Fails without that topic."""
-        if self._dead_letter is None:
-            raise handler_failed(record, cause)
-        origin: dict[str, Data] = {
-            "topic": record.topic,
-            "partition": str(record.partition),
-            "offset": str(record.offset),
-            "error": f"{type(cause).__name__}: {cause}"[:1000].encode(errors="replace"),
-        }
-        headers = [*record.headers, *((f"thalweg-dead-letter-{name}", value) for name, value in origin.items())]
-        self.sender.send(self._dead_letter, record.value, record.key, headers, None, None).result()
+    def singly(self, records: list[Record]) -> Iterator[list[Record]]:
+        """Yields each record of a failed batch alone. Meanwhile, a commit covers only the yielded ones."""
+        handed: list[Record] = []
+        self._subscription.handed_singly = handed
+        for record in records:
+            handed.append(record)
+            yield [record]
+        self._subscription.handed_singly = None
+
+    def give_up(self, records: Sequence[Record], cause: Exception) -> bool:
+        """Writes the only record to the dead-letter topic, or fails without that topic. Returns false after a stop."""
+        if self.dead_letter is None:
+            raise handler_failed(records, cause)
+        [record] = records
+        text = f"{type(cause).__name__}: {cause}".encode(errors="replace")
+
+        def origin(error_bytes: int, **more: str) -> list[tuple[str, Data]]:
+            error = text[:error_bytes].decode(errors="ignore")
+            named = {"topic": record.topic, "partition": record.partition, "offset": record.offset, "error": error}
+            return [(f"thalweg-dead-letter-{name}", str(value)) for name, value in (named | more).items()]
+
+        # A null value would delete the key in a compacted topic.
+        letters: list[tuple[Data, Data, list[tuple[str, Data]]]] = [
+            (record.value, record.key, [*record.headers, *origin(1000)]),
+            (b"", record.key, [*record.headers, *origin(1000, omitted="value")]),
+            (b"", None, origin(100, omitted="key,value,headers")),
+        ]
+        with self._subscription.until_stop():
+            try:
+                self._write_one_of(self.dead_letter, letters)
+            except Cancelled:
+                return False
+        return True
+
+    def _write_one_of(self, topic: str, letters: list[tuple[Data, Data, list[tuple[str, Data]]]]) -> None:
+        """Writes the first letter that fits. Waits for the cluster without limit."""
+        while True:
+            try:
+                self._sender.send(topic, *letters[0], None, None).result()
+                return
+            except Error as error:
+                if error.code == "MESSAGE_TOO_LARGE" and len(letters) > 1:
+                    log.warning("a dead letter does not fit into %s, so it lacks a part of its record", topic)
+                    del letters[0]
+                elif not error.retriable or error.code == "UNKNOWN_TOPIC":
+                    raise
+                else:
+                    sleep(1)
+
+    def close(self) -> None:
+        """Drops the dead letters for which nothing waits any more. Their records are not committed."""
+        self._sender.close(now())
 
 
-def check_handler(handler: object) -> None:
-    """Refuses what cannot be called. It would count as a failure of each record."""
-    if not callable(handler):
-        raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
+def check_handlers(handler: object, subscription: Subscription) -> None:
+    """Refuses what cannot run. It would count as a failure of each record, or as a success."""
+    for function in (handler, *filter(None, subscription.callbacks)):
+        if not callable(function):
+            raise TypeError(f"the handler must be a function, not {type(function).__name__}")
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(_YIELDS)
+
+
+def check_finished(result: object, advice: str = "the handler is asynchronous; use thalweg.aio") -> None:
+    """Refuses the result of a handler that has not done its work yet. The record would be committed."""
+    if result is None:
+        return
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError(advice)
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(_YIELDS)
 
 
 def recover(subscription: Subscription, job: Job, error: Error, timeouts: int) -> int:
     """Continues after a failed transaction, or raises its error. Returns the number of timeouts in a row."""
     timeouts += error.code == "TRANSACTION_TIMED_OUT"
-    if not error.retriable or timeouts >= _MAX_TIMEOUTS:
+    if not (error.retriable or isinstance(error, Cancelled)) or timeouts >= _MAX_TIMEOUTS:
         raise error
     log.warning("a transaction has failed; continuing at the committed offsets: %s", error)
     subscription.rewind(job)

@@ -5,6 +5,8 @@ from datetime import datetime
 from os import PathLike
 from typing import Literal, TypedDict
 
+from ._records import TopicPartition
+
 
 class ClientOptions(TypedDict, total=False):
     """Options of a client. The files have the same environment variables as in the command line."""
@@ -51,6 +53,27 @@ class ConsumerOptions(TypedDict, total=False):
     """How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45."""
     instance_id: str
     """Makes the member static: it keeps its partitions through a restart within the session timeout."""
+    auto_commit: bool
+    """Whether finished records are committed. If false, only `Consumer.commit` commits. Default true."""
+    on_assigned: Callable[[list[TopicPartition]], object]
+    """Gets the member's new partitions, before their first record. It may call `Consumer.seek`."""
+    on_revoked: Callable[[list[TopicPartition]], object]
+    """Gets the partitions that the member gives back or has lost, after their last record. It may commit."""
+
+
+class RunOptions(TypedDict, total=False):
+    """Options for calling a handler."""
+
+    concurrency: int
+    """The most calls at the same time. Each partition is in one call at a time. Default 1."""
+    attempts: int
+    """How often the handler is called for a record that fails. Default 3."""
+    retry_pause: float
+    """The pause before the second attempt. Each further pause is twice as long. Default 0.2."""
+    max_retry_pause: float
+    """The longest pause between two attempts. Default: 10, or `retry_pause` if that is longer."""
+    dead_letter: str | None
+    """The topic for records that have failed in all attempts. Without it the consumer stops at such a record."""
 
 
 class ReadOptions(TypedDict, total=False):
@@ -67,7 +90,10 @@ class ReadOptions(TypedDict, total=False):
 
 
 def check_names(options: object, known: type) -> None:
-    """Refuses misspelled options. Python does not check the keys of a TypedDict when it runs."""
+    """Refuses misspelled options, and text in place of a number. Python does not check a TypedDict when it runs."""
     assert isinstance(options, dict)
     if unknown := options.keys() - known.__annotations__.keys():
         raise TypeError(f"unknown option {min(unknown)!r}; the options are: {', '.join(known.__annotations__)}")
+    for name, value in options.items():
+        if isinstance(value, str) and (kind := known.__annotations__[name]) in (bool, int, float):
+            raise TypeError(f"the option {name} must be of the type {kind.__name__}, not the text {value!r}")

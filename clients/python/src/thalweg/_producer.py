@@ -2,8 +2,10 @@
 
 from typing_extensions import Self
 
+from ._delivery import Delivery
 from ._records import Data, Headers
-from ._sender import Delivery, Sender
+from ._sender import Sender
+from ._waiting import deadline_in
 
 
 class Producer:
@@ -30,14 +32,17 @@ class Producer:
         """
         return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms)
 
-    def flush(self) -> None:
-        """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised."""
-        if failure := self._sender.flush():
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised.
+
+        After `timeout` seconds it raises WAIT_TIMED_OUT, and the records stay in the buffer.
+        """
+        if failure := self._sender.flush(deadline_in(timeout)):
             raise failure
 
-    def close(self) -> None:
-        """Flushes, and refuses further records."""
-        if failure := self._sender.close():
+    def close(self, timeout: float | None = None) -> None:
+        """Flushes, and refuses further records. The records that are left after `timeout` seconds fail."""
+        if failure := self._sender.close(deadline_in(timeout)):
             raise failure
 
     def __enter__(self) -> Self:

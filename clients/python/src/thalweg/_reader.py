@@ -1,6 +1,5 @@
 """Reads partitions without a group, with long polls."""
 
-import time
 from collections.abc import Iterable
 from datetime import datetime
 
@@ -9,6 +8,7 @@ from ._connection import Connection
 from ._errors import Error, from_field, log
 from ._options import ReadOptions, check_names
 from ._records import Record, decode, isolation
+from ._waiting import now, sleep
 from .v1 import consumer_pb2
 from .v1.consumer_pb2 import OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST, OFFSET_SPEC_TIMESTAMP
 
@@ -32,7 +32,7 @@ class Reader:
         partitions = options.get("partitions", range(len(known.partitions)))
         self._ends = self._offsets(partitions, OFFSET_SPEC_LATEST) if options.get("until_end") else None
         self._follows_new_partitions = "partitions" not in options and self._ends is None
-        self._looked_up_at = time.monotonic()
+        self._looked_up_at = now()
         self._positions = {
             index: consumer_pb2.FetchPartition(topic=topic, topic_id=self._topic_id, partition=index, offset=offset)
             for index, offset in self._first_offsets(partitions).items()
@@ -60,15 +60,15 @@ class Reader:
             request.partitions.add(
                 topic=self._topic, topic_id=self._topic_id, partition=index, spec=spec, timestamp_ms=time_ms
             )
-        deadline = time.monotonic() + self._connection.timeout
+        deadline = now() + self._connection.timeout
         while True:
             answer = self._connection.call("ConsumerService/ListOffsets", request, consumer_pb2.ListOffsetsResponse)
             error = next((from_field(result.error) for result in answer.results if result.HasField("error")), None)
             if not error:
                 return {result.partition: result.offset for result in answer.results}
-            if not error.retriable or time.monotonic() > deadline:
+            if not error.retriable or now() > deadline:
                 raise error
-            time.sleep(_RETRY_PAUSE)
+            sleep(_RETRY_PAUSE)
 
     def poll(self) -> list[Record] | None:
         """Returns the next records, or an empty list after a second without any. Returns None at the end."""
@@ -100,12 +100,12 @@ class Reader:
         failing = {data.partition for data in answer.partitions if data.HasField("error")}
         self._failing_since = {index: since for index, since in self._failing_since.items() if index in failing}
         if failing and not records:
-            time.sleep(_RETRY_PAUSE)
+            sleep(_RETRY_PAUSE)
         return records
 
     def _recover(self, position: consumer_pb2.FetchPartition, error: Error) -> None:
         """Continues after deleted records, and after passing errors. Raises all other errors."""
-        index, now = position.partition, time.monotonic()
+        index = position.partition
         if error.code == "OFFSET_OUT_OF_RANGE":
             earliest = self._offsets([index], OFFSET_SPEC_EARLIEST)[index]
             if position.offset < earliest:
@@ -114,12 +114,12 @@ class Reader:
                 position.offset = earliest
                 position.ClearField("last_leader_epoch")
                 return
-        if not error.retriable or now - self._failing_since.setdefault(index, now) > self._connection.timeout:
+        if not error.retriable or now() - self._failing_since.setdefault(index, now()) > self._connection.timeout:
             raise error
 
     def _add_new_partitions(self) -> None:
-        if self._follows_new_partitions and time.monotonic() - self._looked_up_at > _METADATA_AGE:
-            self._looked_up_at = time.monotonic()
+        if self._follows_new_partitions and now() - self._looked_up_at > _METADATA_AGE:
+            self._looked_up_at = now()
             for index in range(len(self._positions), len(_admin.metadata(self._connection, self._topic).partitions)):
                 self._positions[index] = consumer_pb2.FetchPartition(
                     topic=self._topic, topic_id=self._topic_id, partition=index

@@ -26,6 +26,13 @@ class Position(NamedTuple):
     offset: int
 
 
+class TopicPartition(NamedTuple):
+    """A partition of a topic."""
+
+    topic: str
+    partition: int
+
+
 @dataclass(slots=True)
 class Record:
     """A record that was read."""
@@ -67,15 +74,16 @@ def to_bytes(data: Data) -> bytes | None:
     raise TypeError(f"keys, values and headers must be bytes, str or None, not {type(data).__name__}")
 
 
-def encode_headers(headers: Headers) -> list[common_pb2.Header]:
-    """Converts headers, and adds the current trace context unless they have one."""
+def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2.Header]:
+    """Converts headers. Unless they have a trace context, adds that of the span, or else the current one."""
     encoded = []
     if headers:
         pairs = headers.items() if isinstance(headers, Mapping) else headers
         encoded = [common_pb2.Header(key=name, value=to_bytes(value)) for name, value in pairs]
-    if trace.get_current_span() is not trace.INVALID_SPAN and all(header.key != "traceparent" for header in encoded):
+    span = span or trace.get_current_span()
+    if span is not trace.INVALID_SPAN and all(header.key != "traceparent" for header in encoded):
         carrier: dict[str, str] = {}
-        _PROPAGATOR.inject(carrier)
+        _PROPAGATOR.inject(carrier, trace.set_span_in_context(span))
         encoded += [common_pb2.Header(key=name, value=value.encode()) for name, value in carrier.items()]
     return encoded
 
@@ -90,7 +98,7 @@ def decode(data: consumer_pb2.PartitionData) -> list[Record]:
             one.offset,
             one.timestamp_ms,
             one.key if one.HasField("key") else None,
-            one.value if one.HasField("value") else None,
+            one.value or (b"" if one.HasField("value") else None),
             tuple((h.key, h.value if h.HasField("value") else None) for h in one.headers) if one.headers else (),
         )
         for one in data.records.records

@@ -1,29 +1,35 @@
 """Collects records in batches, and writes each batch once.
 
 Each partition has a queue of batches, and at most one request under way. A pool of threads serves the queues.
+The threads live only while there are batches. They are no daemons, so a process that ends waits for them, also a child
+of multiprocessing.
 """
 
+import itertools
+import math
 import queue
 import random
 import threading
 import time
+import weakref
 from collections import deque
-from collections.abc import Sequence
-from concurrent.futures import Future, wait
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
-from . import _admin
+from . import _admin, _tracing
 from ._connection import Connection
-from ._errors import Error, log
+from ._delivery import Batch, Delivery, Outcomes
+from ._environment import before_termination, has_program_ended, start_thread
+from ._errors import Error, copy, log
 from ._options import ProducerOptions, check_names
 from ._partitioner import partition_for_key
 from ._records import Data, Headers, Position, encode_headers, to_bytes
+from ._waiting import STEP, Cancelled, Line, after_fork, holding, now, sleep_until, wait
 from .v1 import common_pb2, producer_pb2
 
 Identity = tuple[int, int]
 """A producer id and its epoch."""
-Outcomes = Sequence[int | Error]
-"""The offset or the failure of each record of a batch."""
 
 # A batch stays below the 1 MiB that nginx allows for a request by default.
 _BATCH_BYTES = 512 << 10
@@ -31,6 +37,8 @@ _MAX_RECORD_BYTES = 63 << 20
 # The bytes that a record and a header count beside their data.
 _RECORD_OVERHEAD = 64
 _HEADER_OVERHEAD = 16
+# How long SIGTERM waits for the buffers of a child of multiprocessing.
+_LAST_SECONDS = 3.0
 _MAX_THREADS = 32
 _MAX_FAILED_BATCHES = 1_000
 # The seconds between two lookups of the number of partitions.
@@ -42,24 +50,10 @@ _SEQUENCE_LOST = {"UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODU
 
 
 @dataclass(eq=False)
-class _Batch:
-    sender: "Sender"
-    request: producer_pb2.ProduceRequest | None
-    partition: int
-    created: float
-    done: Future[Outcomes] = field(default_factory=Future)
-    size: int = 0
-    count: int = 0
-    is_hurried: bool = False
-    # The failures that no `Delivery.result` has raised, by the index of their record.
-    unseen: dict[int, Error] = field(default_factory=dict)
-
-
-@dataclass(eq=False)
 class _Queue:
     """The waiting batches of one partition."""
 
-    batches: deque[_Batch] = field(default_factory=deque)
+    batches: deque[Batch] = field(default_factory=deque)
     is_scheduled: bool = False
     identity: Identity | None = None
     sequence: int = 0
@@ -70,25 +64,9 @@ class _Queue:
 @dataclass
 class _Topic:
     partitions: int
+    looked_up_at: float
     # The partition for records without a key. It changes with each batch.
     sticky: int = field(default_factory=lambda: random.randrange(1 << 30))
-
-
-class Delivery:
-    """The outcome of one record."""
-
-    __slots__ = ("_batch", "_index")
-
-    def __init__(self, batch: _Batch, index: int) -> None:
-        self._batch, self._index = batch, index
-
-    def result(self) -> Position:
-        """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure."""
-        outcome = self._batch.done.result()[self._index]
-        if isinstance(outcome, Error):
-            self._batch.sender.forget_failure(self._batch, self._index)
-            raise outcome
-        return Position(self._batch.partition, outcome)
 
 
 class Sender:
@@ -102,42 +80,59 @@ class Sender:
         self.timeout = options.get("delivery_timeout", 120.0)
         if not 0 <= self._linger < self.timeout or self._buffer_bytes <= 0:
             raise ValueError("linger must be from 0 to below delivery_timeout, and buffer_bytes above 0")
-        self._lock = threading.Lock()
-        # Notified when a batch has ended.
-        self._room = threading.Condition(self._lock)
-        # Notified when a batch should stop waiting for more records.
-        self._hurry = threading.Condition(self._lock)
+        self._is_closed = False
         self._topics: dict[str, _Topic] = {}
+        self._unfinished: set[Batch] = set()
+        self._reset()
+        _senders.add(self)
+
+    def _reset(self) -> None:
+        """Makes what a forked process cannot inherit. It must not write the parent's records, or use its identity."""
+        for batch in self._unfinished:
+            batch.outcomes = [Error("CLOSED", "the parent process writes this record", False, True)] * batch.count
+        self.lock = threading.Lock()
+        # Notified when a batch has ended.
+        self._room = threading.Condition(self.lock)
+        # Notified when a batch should stop waiting for more records.
+        self._hurry = threading.Condition(self.lock)
         self._queues: dict[tuple[str, int], _Queue] = {}
         # The oldest batch comes first, so that no batch waits for a thread beyond its deadline.
-        self._due: queue.PriorityQueue[tuple[float, tuple[str, int] | None]] = queue.PriorityQueue()
-        self._unfinished: set[_Batch] = set()
+        self._due: queue.PriorityQueue[tuple[float, int, _Queue]] = queue.PriorityQueue()
+        self._numbers = itertools.count()
+        self._unfinished = set()
         # The batches with unseen failures since the last flush.
-        self._failed: dict[_Batch, None] = {}
+        self._failed: dict[Batch, None] = {}
         # Identifies the open transaction.
         self._transaction: object = None
         self._used_bytes = self._threads = self._scheduled = 0
         self._identity: Identity | None = None
-        self._identity_lock = threading.Lock()
-        self._closed = threading.Event()
+        self._identity_lock, self._lookup_lock = threading.Lock(), threading.Lock()
+        # The topic, the time and the error of the last lookup that failed.
+        self._failed_lookup: tuple[str, float, Error] | None = None
+        # Why the last attempt to write has failed.
+        self._cause: Error | None = None
+        self.line = Line()
+        """The calls of `send` that wait for asyncio."""
 
-    def look_up(self, topic: str) -> _Topic:
-        """Gets the number of partitions. Fails if the topic does not exist."""
-        partitions = len(_admin.metadata(self._connection, topic, time.monotonic() + self.timeout).partitions)
-        with self._lock:
-            if not self._topics:
-                threading.Thread(target=self._watch_topics, name="thalweg-metadata", daemon=True).start()
-            known = self._topics.setdefault(topic, _Topic(partitions))
-            known.partitions = partitions
+    def look_up(self, topic: str, began: float) -> _Topic:
+        """Gets the number of partitions for a call that began at this time. Calls at the same time share one lookup."""
+        with holding(self._lookup_lock):
+            if (known := self._topics.get(topic)) and known.looked_up_at > began:
+                return known
+            if (failed := self._failed_lookup) and failed[0] == topic and failed[1] > began:
+                raise copy(failed[2])
+            try:
+                return self._look_up_now(topic, max(began + self.timeout, now() + 1))
+            except Error as error:
+                self._failed_lookup = None if isinstance(error, Cancelled) else (topic, now(), copy(error))
+                raise
+
+    def _look_up_now(self, topic: str, deadline: float) -> _Topic:
+        partitions = len(_admin.metadata(self._connection, topic, deadline).partitions)
+        with self.lock:
+            known = self._topics.setdefault(topic, _Topic(partitions, 0))
+            known.partitions, known.looked_up_at = partitions, now()
             return known
-
-    def _watch_topics(self) -> None:
-        while not self._closed.wait(_METADATA_AGE):
-            for topic in list(self._topics):
-                try:
-                    self.look_up(topic)
-                except Error as error:
-                    log.debug("cannot look up %s: %s", topic, error)
 
     def send(
         self,
@@ -148,62 +143,90 @@ class Sender:
         partition: int | None,
         timestamp_ms: int | None,
         transaction: object = None,
+        began: float | None = None,
         block: bool = True,
     ) -> Delivery:
         """Adds a record to its batch. Without `block`, raises BlockingIOError if that needs a wait."""
-        value, key, encoded = to_bytes(value), to_bytes(key), encode_headers(headers)
-        size = _RECORD_OVERHEAD + len(value or b"") + len(key or b"")
-        for header in encoded:
-            size += _HEADER_OVERHEAD + header.ByteSize()
-        if size > self._buffer_bytes or size > _MAX_RECORD_BYTES:
-            limit = min(self._buffer_bytes, _MAX_RECORD_BYTES)
-            raise Error("MESSAGE_TOO_LARGE", f"the record needs {size} bytes, and this producer's limit is {limit}")
-        known = self._topics.get(topic)
-        if known is None or (partition is not None and partition >= known.partitions):
-            if not block:
-                raise BlockingIOError
-            known = self.look_up(topic)
-        if partition is None:
-            partition = known.sticky % known.partitions if key is None else partition_for_key(key, known.partitions)
-        elif not 0 <= partition < known.partitions:
-            raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
-        with self._lock:
-            if self._used_bytes + size > self._buffer_bytes:
-                self._wait_for_room(size, block)
-            if self._closed.is_set():
-                raise Error("CLOSED", "the producer is closed")
-            if transaction is not self._transaction:
-                raise Error("CLOSED", "the transaction has ended")
-            waiting = self._queues.get((topic, partition)) or self._queues.setdefault((topic, partition), _Queue())
-            batch, now = waiting.batches[-1] if waiting.batches else None, time.monotonic()
-            # All records of a batch share its deadline, so an old batch takes no further ones.
-            if not batch or batch.size + size > _BATCH_BYTES or now - batch.created > self._linger + self.timeout / 100:
-                batch = self._add_batch(topic, partition, waiting, now)
-            assert batch.request is not None
-            batch.request.records.records.add(key=key, value=value, headers=encoded, timestamp_ms=timestamp_ms)
-            batch.size += size
-            batch.count += 1
-            self._used_bytes += size
-            return Delivery(batch, batch.count - 1)
+        span = _tracing.start_send(topic)
+        try:
+            # Calls are expensive here, so the usual types need none.
+            value = value if type(value) is bytes else to_bytes(value)
+            key = None if key is None else to_bytes(key)
+            encoded = encode_headers(headers, span)
+            size = _RECORD_OVERHEAD + len(value or b"") + len(key or b"")
+            for header in encoded:
+                size += _HEADER_OVERHEAD + header.ByteSize()
+            if size > self._buffer_bytes or size > _MAX_RECORD_BYTES:
+                limit = min(self._buffer_bytes, _MAX_RECORD_BYTES)
+                raise Error("MESSAGE_TOO_LARGE", f"the record needs {size} bytes, and this producer's limit is {limit}")
+            known = self._topics.get(topic)
+            if known is None or (partition is not None and partition >= known.partitions):
+                if not block:
+                    raise BlockingIOError
+                known = self.look_up(topic, began or now())
+            if partition is None:
+                partition = known.sticky % known.partitions if key is None else partition_for_key(key, known.partitions)
+            elif not 0 <= partition < known.partitions:
+                raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
+            with self.lock:
+                if self._used_bytes + size > self._buffer_bytes:
+                    self._wait_for_room(size, began or now(), block)
+                if self._is_closed:
+                    raise Error("CLOSED", "the producer is closed")
+                if transaction is not self._transaction:
+                    raise Error("CLOSED", "the transaction has ended")
+                waiting = self._queues.get((topic, partition))
+                batch = waiting.batches[-1] if waiting and waiting.batches else None
+                # All records of a batch share its deadline, so an old batch takes no further ones.
+                if not batch or batch.size + size > _BATCH_BYTES or time.monotonic() > batch.open_until:
+                    batch = self._add_batch(topic, partition)
+                assert batch.request is not None
+                batch.request.records.records.add(key=key, value=value, headers=encoded, timestamp_ms=timestamp_ms)
+                if span:
+                    batch.spans[batch.count] = span
+                batch.size += size
+                batch.count += 1
+                self._used_bytes += size
+                delivery = Delivery(batch, batch.count - 1)
+                if self._threads:
+                    return delivery
+        except BaseException as failure:
+            if span and not isinstance(failure, BlockingIOError):
+                _tracing.end_send(span, failure)
+            raise
+        # No thread can start while the interpreter ends, as in a function of atexit.
+        batch.is_hurried = True
+        while not self._due.empty():
+            self._write_next(self._due.get()[2])
+        return delivery
 
-    def _wait_for_room(self, size: int, block: bool) -> None:
+    def _wait_for_room(self, size: int, began: float, block: bool) -> None:
         if not block:
             raise BlockingIOError
         self._hurry_all()
-        if not self._room.wait_for(lambda: self._used_bytes + size <= self._buffer_bytes, self.timeout):
-            raise Error("BUFFER_FULL", f"the buffer had no room for {self.timeout} s", retriable=True)
+
+        def has_room() -> bool:
+            return self._used_bytes + size <= self._buffer_bytes or self._is_closed
+
+        if not wait(lambda seconds: self._room.wait_for(has_room, seconds), began + self.timeout):
+            raise self.timed_out("BUFFER_FULL", f"the buffer had no room for {self.timeout} s")
+
+    def timed_out(self, code: str, text: str, maybe_written: bool = False) -> Error:
+        """Returns the error of a wait that ran out of time, with the reason why records are not written."""
+        return Error(code, f"{text}; the last failure: {self._cause}" if self._cause else text, True, maybe_written)
 
     def _hurry_all(self) -> None:
         for batch in self._unfinished:
             batch.is_hurried = True
         self._hurry.notify_all()
 
-    def _add_batch(self, topic: str, partition: int, waiting: _Queue, now: float) -> _Batch:
+    def _add_batch(self, topic: str, partition: int) -> Batch:
         self._connection.check_usable()
+        # A batch of a transaction never gets the identity of a later one.
+        fresh = _Queue(identity=self._identity if self._transactional_id else None)
+        waiting = self._queues.setdefault((topic, partition), fresh)
         request = producer_pb2.ProduceRequest(topic=topic, partition=partition, transactional_id=self._transactional_id)
-        batch = _Batch(self, request, partition, now)
-        # A task of asyncio that is cancelled must not cancel the future of all records.
-        batch.done.set_running_or_notify_cancel()
+        batch = Batch(self, request, topic, partition, now(), time.monotonic() + self._linger + self.timeout / 100)
         if waiting.batches:
             self._leave_sticky(topic, partition)
             self._hurry.notify_all()
@@ -212,10 +235,10 @@ class Sender:
         if not waiting.is_scheduled:
             waiting.is_scheduled = True
             self._scheduled += 1
-            self._due.put((now, (topic, partition)))
+            self._due.put((batch.created, next(self._numbers), waiting))
             if self._threads < min(self._scheduled, _MAX_THREADS):
-                self._threads += 1
-                threading.Thread(target=self._work, name="thalweg-producer", daemon=True).start()
+                before_termination(_write_last_records)
+                self._threads += start_thread("producer", self._work)
         return batch
 
     def _leave_sticky(self, topic: str, partition: int) -> None:
@@ -224,44 +247,100 @@ class Sender:
             known.sticky += 1
 
     def _work(self) -> None:
-        while place := self._due.get()[1]:
-            self._write_next(place)
+        ended_at = math.inf
+        while True:
+            if not threading.current_thread().daemon and has_program_ended():
+                # A daemon thread that goes on sending must not keep the process alive.
+                ended_at = min(ended_at, now())
+                has_earlier = any(batch.created <= ended_at for batch in self._unfinished.copy())
+                if not has_earlier and start_thread("producer", self._work):
+                    return
+            try:
+                waiting = self._due.get(timeout=STEP)[2]
+            except queue.Empty:
+                with self.lock:
+                    if self._threads > self._scheduled:
+                        self._threads -= 1
+                        return
+            else:
+                self._write_next(waiting)
 
-    def _write_next(self, place: tuple[str, int]) -> None:
-        with self._lock:
-            waiting = self._queues[place]
+    def _write_next(self, waiting: _Queue) -> None:
+        with self.lock:
             batch = waiting.batches[0]
-            linger = batch.created + self._linger - time.monotonic()
-            self._hurry.wait_for(lambda: batch.is_hurried or len(waiting.batches) > 1, linger)
+            while (linger := batch.created + self._linger - now()) > 0:
+                is_due = self._hurry.wait_for(lambda: batch.is_hurried or len(waiting.batches) > 1, min(linger, STEP))
+                if is_due or not threading.main_thread().is_alive():
+                    break
             waiting.batches.popleft()
-            self._leave_sticky(*place)
-        # A Delivery keeps its batch, but not the records.
-        request, batch.request = batch.request, None
-        assert request is not None
-        outcomes = self._write(waiting, request, batch.created + self.timeout) if batch.count else []
-        with self._lock:
-            batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
-            if batch.unseen and len(self._failed) < _MAX_FAILED_BATCHES:
-                self._failed[batch] = None
-            self._used_bytes -= batch.size
-            self._unfinished.remove(batch)
-            self._room.notify_all()
+            self._leave_sticky(batch.topic, batch.partition)
+            request, batch.request = batch.request, None
+        self._finish(batch, self._write(waiting, batch, request) if request and batch.count else [])
+        with self.lock:
             if waiting.batches:
-                self._due.put((waiting.batches[0].created, place))
+                self._due.put((waiting.batches[0].created, next(self._numbers), waiting))
             else:
                 waiting.is_scheduled = False
                 self._scheduled -= 1
-        batch.done.set_result(outcomes)
 
-    def _write(self, waiting: _Queue, request: producer_pb2.ProduceRequest, deadline: float) -> Outcomes:
+    def _refresh(self, topic: str) -> None:
+        """Looks a topic up again if that is due. After a failure, the old number of partitions stays."""
+        known = self._topics[topic]
+        if now() - known.looked_up_at > _METADATA_AGE:
+            known.looked_up_at = now()
+            with suppress(Error):
+                self._look_up_now(topic, now() + 1)
+
+    def _finish(self, batch: Batch, outcomes: Outcomes) -> None:
+        """Gives a batch its outcomes, unless it has some, and tells all that wait for them."""
+        with self.lock:
+            if batch.outcomes is not None:
+                return
+            batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
+            if batch.unseen and len(self._failed) < _MAX_FAILED_BATCHES:
+                self._failed[batch] = None
+            listeners, batch.listeners, batch.outcomes = batch.listeners, {}, outcomes
+            awaited = set(listeners.values())
+            unawaited = [error for index, error in batch.unseen.items() if index not in awaited]
+            self._used_bytes -= batch.size
+            self._room.notify_all()
+        if unawaited and not self._transactional_id:
+            self._connection.failed_senders.append(self)
+            self._connection.failures.add(len(unawaited), batch.topic, unawaited[-1])
+        while batch.spans:
+            index, span = batch.spans.popitem()
+            outcome = outcomes[index]
+            _tracing.end_send(span, outcome if isinstance(outcome, Error) else Position(batch.partition, outcome))
+        for listener in listeners:
+            try:
+                listener()
+            except BaseException:  # noqa: BLE001 (the thread must go on)
+                log.exception("the callback of a delivery has failed")
+        with self.lock:
+            self._unfinished.discard(batch)
+        batch.done.set()
+
+    def give_up(self, error: Error) -> None:
+        """Lets all unfinished records fail. A request that is under way is not repeated."""
+        with self.lock:
+            self._hurry_all()
+            batches = [(batch, batch.request is None) for batch in self._unfinished]
+            for batch, _ in batches:
+                batch.request = None
+        for batch, is_sent in batches:
+            self._finish(batch, [Error(error.code, error.message, False, is_sent)] * batch.count)
+
+    def _write(self, waiting: _Queue, batch: Batch, request: producer_pb2.ProduceRequest) -> Outcomes:
         """Writes a batch. If the broker refuses a record of it, writes its halves, so that the record fails alone."""
         records = request.records.records
         try:
-            return self._write_once(waiting, request, deadline)
+            return self._write_once(waiting, batch, request)
         except Error as error:
             if error.code not in _INVALID_RECORD or error.maybe_written or len(records) == 1:
-                # The traceback would keep the records in memory.
-                return [Error(error.code, error.message, error.retriable, error.maybe_written)] * len(records)
+                return [copy(error)] * len(records)
+        except Exception as cause:  # noqa: BLE001 (otherwise the records would wait for ever)
+            waiting.is_in_doubt = not self._transactional_id
+            return [Error("INTERNAL", repr(cause), maybe_written=True)] * len(records)
         outcomes: list[int | Error] = []
         for half in records[: len(records) // 2], records[len(records) // 2 :]:
             part = producer_pb2.ProduceRequest(
@@ -270,41 +349,56 @@ class Sender:
                 transactional_id=request.transactional_id,
                 records=common_pb2.RecordSet(records=half),
             )
-            outcomes += self._write(waiting, part, deadline)
+            outcomes += self._write(waiting, batch, part)
         return outcomes
 
-    def _write_once(self, waiting: _Queue, request: producer_pb2.ProduceRequest, deadline: float) -> Outcomes:
-        count = len(request.records.records)
-        if time.monotonic() >= deadline:
-            raise Error("REQUEST_TIMED_OUT", f"earlier records of the partition took {self.timeout} s", retriable=True)
+    def _write_once(self, waiting: _Queue, batch: Batch, request: producer_pb2.ProduceRequest) -> Outcomes:
+        count, deadline = len(request.records.records), batch.created + self.timeout
+
+        def on_retry(cause: Error) -> None:
+            self._cause = copy(cause)
+            if batch.outcomes is not None:
+                raise cause
+
+        if now() >= deadline or batch.outcomes is not None:
+            raise self.timed_out("REQUEST_TIMED_OUT", f"earlier records of the partition took {self.timeout} s")
         if waiting.identity is None or waiting.is_in_doubt:
-            waiting.identity = self._next_identity(waiting, deadline)
+            waiting.identity = self._next_identity(waiting, deadline, on_retry)
             waiting.sequence, waiting.is_in_doubt = 0, False
         request.producer.producer_id, request.producer.producer_epoch = waiting.identity
         request.producer.sequence = waiting.sequence
         try:
-            answer = self._connection.call("ProducerService/Produce", request, producer_pb2.ProduceResponse, deadline)
+            method, response = "ProducerService/Produce", producer_pb2.ProduceResponse
+            answer = self._connection.call(method, request, response, deadline, on_retry)
             offsets = [position.offset for position in answer.positions]
         except Error as error:
             if error.code != "DUPLICATE_SEQUENCE":
                 is_lost = error.code in _SEQUENCE_LOST
                 waiting.is_in_doubt = not self._transactional_id and (is_lost or error.maybe_written)
                 if waiting.is_in_doubt and not error.maybe_written and waiting.sequence > 0:
-                    return self._write_once(waiting, request, deadline)
+                    return self._write_once(waiting, batch, request)
                 raise
             offsets = [-1] * count
         waiting.sequence = (waiting.sequence + count) & 0x7FFFFFFF
+        self._cause = None
+        self._refresh(batch.topic)
         return offsets
 
-    def _next_identity(self, waiting: _Queue, deadline: float) -> Identity:
+    def _next_identity(self, waiting: _Queue, deadline: float, on_retry: Callable[[Error], None]) -> Identity:
         """A partition begins with the producer's identity. A higher epoch makes the broker refuse late requests."""
         if waiting.identity:
-            return self.init_producer(waiting.identity, deadline)
+            return self.init_producer(waiting.identity, deadline, on_retry=on_retry)
         with self._identity_lock:
-            self._identity = self._identity or self.init_producer(None, deadline)
+            self._identity = self._identity or self.init_producer(None, deadline, on_retry=on_retry)
             return self._identity
 
-    def init_producer(self, current: Identity | None, deadline: float, timeout_ms: int | None = None) -> Identity:
+    def init_producer(
+        self,
+        current: Identity | None,
+        deadline: float,
+        timeout_ms: int | None = None,
+        on_retry: Callable[[Error], None] | None = None,
+    ) -> Identity:
         """Gets a new identity, or the one after `current`."""
         request = producer_pb2.InitProducerRequest(
             transactional_id=self._transactional_id, transaction_timeout_ms=timeout_ms
@@ -313,7 +407,7 @@ class Sender:
             request.producer_id, request.producer_epoch = current
         try:
             method = "ProducerService/InitProducer"
-            answer = self._connection.call(method, request, producer_pb2.InitProducerResponse, deadline)
+            answer = self._connection.call(method, request, producer_pb2.InitProducerResponse, deadline, on_retry)
         except Error as error:
             error.maybe_written = False
             raise
@@ -321,51 +415,77 @@ class Sender:
 
     def begin_transaction(self, identity: Identity, transaction: object) -> None:
         """Starts all sequences at 0. No batch may be unfinished."""
-        with self._lock:
+        with self.lock:
             self._identity, self._transaction = identity, transaction
             self._queues.clear()
             self._failed.clear()
 
-    def end_transaction(self) -> Error | None:
-        """Refuses further records of the transaction, also those that wait for room, and flushes."""
-        with self._lock:
+    def end_transaction(self) -> None:
+        """Refuses further records of the transaction, also those that wait for room."""
+        with self.lock:
             self._transaction = None
-        return self.flush()
 
-    def forget_failure(self, batch: _Batch, index: int) -> None:
+    def forget_failure(self, batch: Batch, index: int) -> None:
         """Notes that the application knows a failure. In a transaction it must still prevent the commit."""
-        with self._lock:
+        with self.lock:
             if not self._transactional_id:
                 batch.unseen.pop(index, None)
             if not batch.unseen:
                 self._failed.pop(batch, None)
 
-    def begin_flush(self) -> list[_Batch]:
+    def begin_flush(self) -> list[Batch]:
         """Ends the linger. Returns the batches to wait for."""
-        with self._lock:
+        with self.lock:
             self._hurry_all()
             return [*self._failed, *self._unfinished]
 
-    def end_flush(self, batches: list[_Batch]) -> Error | None:
-        """Returns the first unseen failure of the batches, also if another flush has returned it meanwhile."""
-        with self._lock:
+    def end_flush(self, batches: list[Batch], deadline: float) -> Error | None:
+        """Waits for the batches. Returns their first unseen failure, also if another flush has returned it."""
+        if not all(wait(batch.done.wait, deadline) for batch in batches):
+            return self.timed_out("WAIT_TIMED_OUT", "some records have no acknowledgement yet", True)
+        with self.lock:
             for batch in batches:
                 self._failed.pop(batch, None)
             return next((error for batch in batches for error in batch.unseen.values()), None)
 
-    def flush(self) -> Error | None:
+    def flush(self, deadline: float) -> Error | None:
         """Waits for all earlier records. Returns the first failure that the application does not know yet."""
-        batches = self.begin_flush()
-        wait([batch.done for batch in batches])
-        return self.end_flush(batches)
+        return self.end_flush(self.begin_flush(), deadline)
 
-    def close(self) -> Error | None:
-        """Refuses further records, flushes, and ends the threads."""
-        with self._lock:
-            self._closed.set()
-        failure = self.flush()
-        with self._lock:
-            for _ in range(self._threads):
-                self._due.put((0.0, None))
-            self._threads = 0
-        return failure
+    def close(self, deadline: float) -> Error | None:
+        """Refuses further records, and flushes. The records that are left at the deadline fail."""
+        try:
+            sleep_until(lambda: not self.line.calls, deadline)
+            with self.lock:
+                self._is_closed = True
+                self._room.notify_all()
+            return self.flush(deadline)
+        finally:
+            self._is_closed = True
+            self.give_up(self.timed_out("CLOSED", "the producer was closed before the acknowledgement"))
+
+
+_senders: weakref.WeakSet[Sender] = weakref.WeakSet()
+
+
+def _write_last_records() -> None:
+    """Gives the buffers some seconds, and logs what is left. It takes no lock, because a signal handler calls it."""
+    senders = [sender for sender in _senders if not sender._transactional_id]
+
+    def unfinished() -> list[Batch]:
+        return [batch for sender in senders for batch in sender._unfinished.copy()]
+
+    for batch in unfinished():
+        batch.is_hurried = True
+    if not sleep_until(lambda: not unfinished(), now() + _LAST_SECONDS):
+        log.error("the process ends before %d record(s) are acknowledged", sum(batch.count for batch in unfinished()))
+    for sender in senders:
+        sender._connection.failures.flush()
+
+
+def _reset_all() -> None:
+    for sender in _senders:
+        sender._reset()
+
+
+after_fork(_reset_all)

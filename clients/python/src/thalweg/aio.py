@@ -1,93 +1,113 @@
 """The client for asyncio. It has the names and the behaviour of `thalweg`, with `await`, `async with` and `async for`.
 
-The network is served by threads, so a busy event loop does not cost a member its partitions.
+The network is served by threads, so a busy event loop does not cost a member its partitions. Several event loops may
+share a client and its producers. Cancelling a task ends its wait.
 """
 
 import asyncio
-import contextvars
 import inspect
-import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+import itertools
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 from typing_extensions import Self, Unpack
 
-from . import _client, _consumer, _producer, _sender, _transaction
-from ._admin import Topic
+from . import _client, _consumer, _delivery, _producer, _sender, _transaction
+from ._admin import PartitionLag, ResetTarget, Topic
 from ._errors import Error
-from ._handling import TRANSACTION_RECORDS, TRANSACTION_SECONDS, Retries, check_handler, handler_failed, recover, traced
+from ._handling import (
+    TRANSACTION_RECORDS,
+    TRANSACTION_SECONDS,
+    Run,
+    check_finished,
+    check_handlers,
+    handler_failed,
+    recover,
+)
 from ._member import Job
-from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
 from ._reader import Reader
 from ._records import Data, Headers, Position, Record
+from ._subscription import Health
+from ._tracing import traced
+from ._waiting import STEP, Line, deadline_in, now
 
 __all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer"]
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
+BatchHandler = Callable[[list[Record]], Awaitable[object]]
 
 # A task that never has to wait lets other tasks run after this many records.
 _YIELD_EVERY = 100
 
 
 class Delivery:
-    """The outcome of one record."""
+    """The outcome of one record. Awaiting it is the same as awaiting `result()`."""
 
     __slots__ = ("_delivery",)
 
-    def __init__(self, delivery: _sender.Delivery) -> None:
+    def __init__(self, delivery: _delivery.Delivery) -> None:
         self._delivery = delivery
 
-    async def result(self) -> Position:
-        """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure."""
-        done = self._delivery._batch.done
-        if not done.done():
-            await asyncio.wrap_future(done)
-        return self._delivery.result()
-
-
-class _Sending:
-    """Sends without blocking the event loop."""
-
-    def __init__(self) -> None:
-        # One task at a time waits in a thread.
-        self._waiting = asyncio.Lock()
-
-    async def _send(
-        self,
-        sender: _sender.Sender,
-        topic: str,
-        value: Data,
-        key: Data,
-        headers: Headers,
-        partition: int | None,
-        timestamp_ms: int | None,
-        transaction: object = None,
-    ) -> Delivery:
-        if headers and not isinstance(headers, Mapping):
-            # An iterator could not be read a second time.
-            headers = list(headers)
-        if not self._waiting.locked():
+    async def result(self, timeout: float | None = None) -> Position:
+        """Waits for the acknowledgement. See `thalweg.Delivery.result`."""
+        if not self.done():
+            done = asyncio.Event()
+            self._delivery._listen(wake := _in_this_loop(done.set))
+            timer = None if timeout is None else asyncio.get_running_loop().call_later(timeout, done.set)
             try:
-                return Delivery(
-                    sender.send(topic, value, key, headers, partition, timestamp_ms, transaction, block=False)
-                )
-            except BlockingIOError:
-                pass
-        async with self._waiting:
-            return Delivery(
-                await _in_thread(sender.send, topic, value, key, headers, partition, timestamp_ms, transaction)
-            )
+                await done.wait()
+            finally:
+                self._delivery._stop_listening(wake)
+                if timer:
+                    timer.cancel()
+        return self._delivery.result(0)
+
+    def __await__(self) -> Generator[Any, None, Position]:
+        return self.result().__await__()
+
+    def done(self) -> bool:
+        """Returns whether the record is acknowledged or has failed."""
+        return self._delivery.done()
+
+    def add_done_callback(self, callback: Callable[[_delivery.Delivery], object]) -> None:
+        """Calls the function in this event loop when the record is done. Its argument is a `thalweg.Delivery`."""
+        loop = asyncio.get_running_loop()
+        self._delivery.add_done_callback(lambda delivery: loop.call_soon_threadsafe(callback, delivery))
 
 
-class Producer(_Sending):
+async def _send(
+    sender: _sender.Sender,
+    topic: str,
+    value: Data,
+    key: Data,
+    headers: Headers,
+    partition: int | None,
+    timestamp_ms: int | None,
+    transaction: object = None,
+) -> Delivery:
+    """Sends without blocking the event loop. The calls that must wait keep their order."""
+    if headers and not isinstance(headers, Mapping):
+        # An iterator could not be read a second time.
+        headers = list(headers)
+    if not sender.line.calls:
+        try:
+            return Delivery(sender.send(topic, value, key, headers, partition, timestamp_ms, transaction, None, False))
+        except BlockingIOError:
+            pass
+    send = partial(sender.send, topic, value, key, headers, partition, timestamp_ms, transaction, now())
+    return Delivery(await _in_line(sender.line, send))
+
+
+class Producer:
     """See `thalweg.Producer`."""
 
     def __init__(self, producer: _producer.Producer) -> None:
-        super().__init__()
         self._producer = producer
 
     async def send(
@@ -101,21 +121,17 @@ class Producer(_Sending):
     ) -> Delivery:
         """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up."""
         producer = self._producer
-        return await self._send(producer._sender, producer._topic, value, key, headers, partition, timestamp_ms)
+        return await _send(producer._sender, producer._topic, value, key, headers, partition, timestamp_ms)
 
-    async def flush(self) -> None:
-        """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised."""
+    async def flush(self, timeout: float | None = None) -> None:
+        """Waits for all earlier records. See `thalweg.Producer.flush`."""
         sender = self._producer._sender
-        batches = sender.begin_flush()
-        for batch in batches:
-            await asyncio.wrap_future(batch.done)
-        if failure := sender.end_flush(batches):
+        if failure := await _in_thread(sender.end_flush, sender.begin_flush(), deadline_in(timeout)):
             raise failure
 
-    async def close(self) -> None:
-        """Flushes, and refuses further records."""
-        async with self._waiting:
-            await _in_thread(self._producer.close)
+    async def close(self, timeout: float | None = None) -> None:
+        """Flushes, and refuses further records. The records that are left after `timeout` seconds fail."""
+        await _in_thread(self._producer.close, timeout)
 
     async def __aenter__(self) -> Self:
         return self
@@ -124,13 +140,11 @@ class Producer(_Sending):
         await self.close()
 
 
-class Transaction(_Sending):
+class Transaction:
     """An open transaction."""
 
     def __init__(self, transaction: _transaction.Transaction) -> None:
-        super().__init__()
         self._transaction = transaction
-        self._unfinished_sends = 0
 
     def send(
         self,
@@ -144,15 +158,19 @@ class Transaction(_Sending):
     ) -> Coroutine[Any, Any, Delivery]:
         """Adds a record, as `Producer.send` does. Await it. If the broker refuses the record, the commit fails."""
 
+        inner = self._transaction
+
         async def send() -> Delivery:
-            inner = self._transaction
             try:
-                return await self._send(inner._sender, topic, value, key, headers, partition, timestamp_ms, inner)
+                return await _send(inner._sender, topic, value, key, headers, partition, timestamp_ms, inner)
+            except BaseException as failure:
+                inner._note(failure, asyncio.current_task())
+                raise
             finally:
-                self._unfinished_sends -= 1
+                inner._sending.pop()
 
         # This happens at the call, so that the commit notices a missing `await`.
-        self._unfinished_sends += 1
+        inner._sending.append(None)
         return send()
 
 
@@ -161,29 +179,46 @@ class TransactionalProducer:
 
     def __init__(self, producer: _transaction.TransactionalProducer) -> None:
         self._producer = producer
-        self._turn = asyncio.Lock()
+        self._beginning = Line()
 
     def transaction(self) -> AbstractAsyncContextManager[Transaction]:
-        """Begins a transaction. The end of the `async with` block commits it, and an exception aborts it."""
-        return self._transaction(None)
+        """Begins a transaction. The end of the `async with` block commits it, and an exception aborts it.
+
+        If the task is cancelled during the commit, the outcome is unknown.
+        """
+        return self._transaction(None, nullcontext)
 
     @asynccontextmanager
-    async def _transaction(self, offsets: _transaction.Offsets | None) -> AsyncIterator[Transaction]:
-        async with self._turn:
-            await _to_its_end(self._producer._prepare)
-            transaction = Transaction(self._producer._begin())
-            try:
-                yield transaction
-                if transaction._unfinished_sends:
-                    raise RuntimeError("transaction.send was not awaited; the transaction is aborted")
-            except BaseException:
-                await _to_its_end(self._producer._abort)
-                raise
-            await _to_its_end(partial(self._producer._commit, offsets))
+    async def _transaction(
+        self, offsets: _transaction.Offsets | None, waiting: Callable[[], AbstractContextManager[None]]
+    ) -> AsyncIterator[Transaction]:
+        producer, owner, began = self._producer, asyncio.current_task(), now()
 
-    async def close(self) -> None:
-        """Refuses further records. A transaction ends with its `async with` block."""
-        await _in_thread(self._producer.close)
+        def begin() -> _transaction.Transaction:
+            with waiting():
+                return producer._begin(owner, began)
+
+        def commit() -> None:
+            with waiting():
+                producer._commit(transaction, offsets)
+
+        producer._check_usable()
+        producer._check_not_nested(owner)
+        transaction = await _in_line(self._beginning, begin, undo=producer._abort)
+        try:
+            yield Transaction(transaction)
+            transaction._check_complete()
+            await _in_thread(commit)
+        except BaseException as failure:
+            # This does nothing if the commit has begun.
+            aborting = Line().submit(partial(producer._abort, transaction))
+            if isinstance(failure, Exception):
+                await asyncio.shield(asyncio.wrap_future(aborting))
+            raise
+
+    async def close(self, timeout: float | None = None) -> None:
+        """Aborts an open transaction, and refuses further ones. Waits up to `timeout` seconds for a running commit."""
+        await _in_thread(self._producer.close, timeout)
 
     async def __aenter__(self) -> Self:
         return self
@@ -202,98 +237,123 @@ class Consumer:
         self._workers: list[asyncio.Task[None]] = []
 
     def _start(self, is_transactional: bool = False) -> None:
-        loop = asyncio.get_running_loop()
-
-        def wake() -> None:
-            # The loop may be closed already.
-            with suppress(RuntimeError):
-                loop.call_soon_threadsafe(self._changed.set)
-
-        self._subscription.on_change = wake
+        self._subscription.on_change = _in_this_loop(self._changed.set)
         self._subscription.start(is_transactional)
 
-    async def _next(self, worker: object, finished: Job | None, limit: int = 1) -> Job | None:
+    async def _next(
+        self, worker: object, finished: Job | None, limit: int = 1, max_wait: float | None = None
+    ) -> Job | None:
+        """Returns the next job with records. Runs the callbacks before it."""
         self._taken += 1
         if self._taken % _YIELD_EVERY == 0:
             await asyncio.sleep(0)
         subscription = self._subscription
-        while not (job := subscription.next(worker, finished, limit, block=False)) and not subscription.is_stopping:
-            finished = None
-            self._changed.clear()
-            await self._changed.wait()
-        if not job:
-            # Other workers must notice the stop too.
-            self._changed.set()
-        return job
+        while True:
+            is_last = subscription.is_stopping
+            job = finished = subscription.next(worker, finished, limit, max_wait, False)
+            if job and job.notice:
+                _check_awaited(await _awaited(job.notice()))
+            elif job:
+                return job
+            elif is_last:
+                # Other workers must notice the stop too.
+                self._changed.set()
+                return None
+            else:
+                await self._wait_for_change()
+
+    async def _wait_for_change(self) -> None:
+        self._changed.clear()
+        seconds = self._subscription.batch_wait()
+        timer = None if seconds is None else asyncio.get_running_loop().call_later(seconds, self._changed.set)
+        await self._changed.wait()
+        if timer:
+            timer.cancel()
 
     async def __aiter__(self) -> AsyncIterator[Record]:
         """Yields records until `stop`. A record is finished when the loop asks for the next one."""
         self._start()
+        self._consumer._is_loop = True
         try:
             job = None
             while job := await self._next(self._consumer, job):
                 for record in job.records:
                     yield record
         finally:
-            await self.close()
+            await self._end(self._consumer)
 
-    async def run(
-        self,
-        handler: Callable[[Record], Awaitable[object]],
-        *,
-        concurrency: int = 1,
-        attempts: int = 3,
-        dead_letter: str | None = None,
-    ) -> None:
+    async def _end(self, worker: object) -> None:
+        self._subscription.abandon(worker)
+        await _in_thread(self._subscription.close, deadline_in(None))
+
+    async def run(self, handler: Callable[[Record], Awaitable[object]], **options: Unpack[RunOptions]) -> None:
         """Awaits the handler for each record until `stop`, in up to `concurrency` tasks. See `thalweg.Consumer.run`."""
-        check_handler(handler)
-        connection, topics = self._consumer._connection, self._subscription.topics
-        retries = await _in_thread(Retries, connection, topics, concurrency, attempts, dead_letter)
+        check_handlers(handler, self._subscription)
+        run = Run(self._consumer._connection, self._subscription, options)
+        await self._run(lambda records: handler(records[0]), run)
+
+    async def run_batches(
+        self, handler: BatchHandler, *, max_records: int = 500, max_wait: float = 1.0, **options: Unpack[RunOptions]
+    ) -> None:
+        """Like `run`, but the handler gets a list. See `thalweg.Consumer.run_batches`."""
+        check_handlers(handler, self._subscription)
+        await self._run(handler, Run(self._consumer._connection, self._subscription, options, max_records, max_wait))
+
+    async def _run(self, handler: BatchHandler, run: Run) -> None:
+        if not await _in_thread(run.prepare):
+            return
         self._start()
-        self._workers = [asyncio.create_task(self._work(handler, retries)) for _ in range(concurrency)]
+        self._workers = [asyncio.create_task(self._work(handler, run)) for _ in range(run.concurrency)]
         try:
             while not self._subscription.is_stopping:
-                await asyncio.wait(self._workers, timeout=0.1)
+                await asyncio.wait(self._workers, timeout=STEP)
             # This ends when the workers do, or when a job exceeds its time limit.
             await self.close()
         finally:
             while self._workers:
                 self._workers.pop().cancel()
-            self.stop()
-            await _in_thread(retries.sender.close)
+            # A task that is cancelled before it runs cannot do this.
+            self._subscription.abandon(None)
+            run.close()
 
-    async def _work(self, handler: Callable[[Record], Awaitable[object]], retries: Retries) -> None:
+    async def _work(self, handler: BatchHandler, run: Run) -> None:
         worker, job = object(), None
         try:
-            while job := await self._next(worker, job):
-                if job.records and not await self._handle(job.records[0], handler, retries):
-                    break
-        except asyncio.CancelledError as cause:
+            while job := await self._next(worker, job, run.max_records, run.max_wait):
+                if job.records and not await self._handle(job.records, handler, run):
+                    return self._subscription.abandon(worker)
+        except BaseException as failure:
             # Unless `run` has cancelled the workers, the handler has awaited something that was cancelled.
-            if self._workers and job and job.records:
-                self._subscription.abandon(worker, handler_failed(job.records[0], cause))
-            raise
-        except Exception as failure:  # noqa: BLE001 (`close` raises it)
-            self._subscription.abandon(worker, failure)
-        finally:
-            self._subscription.abandon(worker)
+            if isinstance(failure, asyncio.CancelledError) and self._workers and job and job.records:
+                self._subscription.abandon(worker, handler_failed(job.records, failure))
+            self._subscription.abandon(worker, failure if isinstance(failure, Exception) else None)
+            if not isinstance(failure, Exception):
+                raise
 
-    async def _handle(self, record: Record, handler: Callable[[Record], Awaitable[object]], retries: Retries) -> bool:
-        """Returns whether the record is finished. A stop ends its retries."""
-        attempt = 1
-        while True:
+    async def _handle(self, records: list[Record], handler: BatchHandler, run: Run) -> bool:
+        """Returns whether the records are finished. A stop ends their retries."""
+        subscription = self._subscription
+        for attempt in itertools.count(1):
             try:
-                with traced(record):
-                    await _awaited(handler(record))
-                return True
+                with traced(records, subscription.group):
+                    result = await _awaited(handler(records[:]))
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
-                if (pause := retries.pause(record, cause, attempt)) is None:
-                    await _in_thread(retries.give_up, record, cause)
-                    return True
-            await asyncio.sleep(pause)
-            attempt += 1
-            if self._subscription.is_stopping:
+                if (pause := run.pause(records, cause, attempt)) is None:
+                    if len(records) == 1 or not run.dead_letter:
+                        return await _in_thread(run.give_up, records, cause)
+                    break
+            else:
+                _check_awaited(result)
+                return True
+            until = now() + pause
+            while not subscription.is_stopping and now() < until:
+                await asyncio.sleep(min(until - now(), STEP))
+            if subscription.is_stopping:
                 return False
+        for alone in run.singly(records):
+            if subscription.is_stopping or not await self._handle(alone, handler, run):
+                return False
+        return True
 
     async def transform(
         self, producer: TransactionalProducer, handler: Callable[[Record, Transaction], Awaitable[object]]
@@ -302,49 +362,70 @@ class Consumer:
 
         See `thalweg.Consumer.transform`.
         """
-        check_handler(handler)
+        check_handlers(handler, self._subscription)
         if not isinstance(producer, TransactionalProducer):
             raise TypeError("the first argument must come from client.transactional_producer")
-        async with producer._turn:
-            await _to_its_end(producer._producer._prepare)
+        subscription = self._subscription
+        if not await _in_thread(subscription.prepare, producer._producer._take_over):
+            return
         self._start(is_transactional=True)
         job, timeouts = None, 0
         try:
             while job := await self._next(handler, job, TRANSACTION_RECORDS):
                 try:
-                    async with producer._transaction(partial(self._subscription.offsets_of, job)) as transaction:
+                    offsets = partial(subscription.offsets_of, job)
+                    async with producer._transaction(offsets, subscription.until_stop) as transaction:
                         await self._fill(transaction, job, handler)
                     timeouts = 0
                 except Error as error:
                     timeouts = recover(self._subscription, job, error, timeouts)
                     job = None
+        except asyncio.CancelledError:
+            subscription.abandon(handler)
+            raise
         except BaseException as failure:  # noqa: BLE001 (`close` raises it)
-            self._subscription.abandon(handler, failure)
-        await self.close()
+            subscription.abandon(handler, failure)
+        await self._end(handler)
 
     async def _fill(
         self, transaction: Transaction, job: Job, handler: Callable[[Record, Transaction], Awaitable[object]]
     ) -> None:
-        until = time.monotonic() + TRANSACTION_SECONDS
+        until = now() + TRANSACTION_SECONDS
         for handled, record in enumerate(job.records, 1):
             try:
-                with traced(record):
-                    await _awaited(handler(record, transaction))
+                with traced([record], self._subscription.group):
+                    result = await _awaited(handler(record, transaction))
             except Exception as cause:
-                raise handler_failed(record, cause) from cause
-            if time.monotonic() > until:
+                raise handler_failed([record], cause) from cause
+            _check_awaited(result)
+            if now() > until:
                 return self._subscription.shorten(job, handled)
+
+    async def commit(self, records: Record | Iterable[Record] | None = None) -> bool:
+        """Commits these records and all before them, or else all that the application has got.
+
+        See `thalweg.Consumer.commit`.
+        """
+        return await _in_thread(self._consumer.commit, records)
+
+    def seek(self, topic: str, partition: int, offset: int) -> None:
+        """Lets a partition of this member continue at an offset. Call it in a handler, a loop or `on_assigned`."""
+        self._consumer.seek(topic, partition, offset)
+
+    def health(self) -> Health:
+        """Returns whether the consumer is a working member of its group. It does not wait."""
+        return self._consumer.health()
 
     def stop(self) -> None:
         """Asks the consumer to finish its current records, commit and leave."""
         self._consumer.stop()
 
-    async def close(self) -> None:
-        """Stops the consumer and waits until it has left. A handler must call `stop` instead."""
+    async def close(self, timeout: float | None = None) -> None:
+        """Stops the consumer and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
         if asyncio.current_task() in self._workers:
             self.stop()
             raise RuntimeError("a handler cannot wait for its consumer; call consumer.stop()")
-        await _in_thread(self._consumer.close)
+        await _in_thread(self._consumer.close, timeout)
 
     async def __aenter__(self) -> Self:
         return self
@@ -413,9 +494,35 @@ class Client:
         """Deletes a topic with all its records."""
         await _in_thread(self._client.delete_topic, name)
 
-    async def close(self) -> None:
-        """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`."""
-        await _in_thread(self._client.close)
+    async def grow_topic(self, name: str, partitions: int) -> None:
+        """Adds partitions until the topic has this many. Keys then go to other partitions than before."""
+        await _in_thread(self._client.grow_topic, name, partitions)
+
+    async def topic_configs(self, name: str) -> dict[str, str]:
+        """Returns all settings of a topic, also those that have their defaults."""
+        return await _in_thread(self._client.topic_configs, name)
+
+    async def configure_topic(self, name: str, configs: Mapping[str, str | None]) -> None:
+        """Changes these settings of a topic. None brings a default back."""
+        await _in_thread(self._client.configure_topic, name, configs)
+
+    async def group_lag(self, group: str) -> list[PartitionLag]:
+        """Returns how far a group has read each of its partitions."""
+        return await _in_thread(self._client.group_lag, group)
+
+    async def reset_group(
+        self, group: str, topic: str, to: ResetTarget, *, partitions: Sequence[int] | None = None
+    ) -> None:
+        """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
+        await _in_thread(self._client.reset_group, group, topic, to, partitions=partitions)
+
+    def stub(self, kind: Callable[[Any], Result]) -> Result:
+        """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""
+        return self._client.stub(kind)
+
+    async def close(self, timeout: float | None = None) -> None:
+        """Closes the consumers, then the producers, then the connections. See `thalweg.Client.close`."""
+        await _in_thread(self._client.close, timeout)
 
     async def __aenter__(self) -> Self:
         return self
@@ -424,27 +531,46 @@ class Client:
         await self.close()
 
 
-def _in_thread(
-    call: Callable[Arguments, Result], *args: Arguments.args, **kwargs: Arguments.kwargs
-) -> "asyncio.Future[Result]":
+def _in_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
+    """Returns a function with which any thread lets the running event loop call the callback."""
+    loop = asyncio.get_running_loop()
+
+    def schedule() -> None:
+        # The loop may be closed already.
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(callback)
+
+    return schedule
+
+
+async def _in_line(line: Line, call: Callable[[], Result], undo: Callable[[Result], object] | None = None) -> Result:
+    """Runs a blocking call. If the task is cancelled, the call's waits end, and `undo` gets a late result."""
+    cancelled = threading.Event()
+    future = line.submit(call, cancelled.is_set)
+
+    def undo_result(_: Future[Result]) -> None:
+        if undo and not future.cancelled() and not future.exception():
+            Line().submit(partial(undo, future.result()))
+
+    try:
+        return await asyncio.wrap_future(future)
+    except asyncio.CancelledError:
+        cancelled.set()
+        future.add_done_callback(undo_result)
+        raise
+
+
+async def _in_thread(call: Callable[Arguments, Result], *args: Arguments.args, **kwargs: Arguments.kwargs) -> Result:
     """Runs a blocking call in a new thread. Calls that wait long would exhaust the event loop's small pool."""
-    pool = ThreadPoolExecutor(1, "thalweg-aio")
-    try:
-        return asyncio.wrap_future(pool.submit(contextvars.copy_context().run, partial(call, *args, **kwargs)))
-    finally:
-        pool.shutdown(wait=False)
+    return await _in_line(Line(), partial(call, *args, **kwargs))
 
 
-async def _to_its_end(step: Callable[[], object]) -> None:
-    """Runs a step of a transaction to its end, also if the task is cancelled. Two steps must never overlap."""
-    running = _in_thread(step)
-    try:
-        await asyncio.shield(running)
-    finally:
-        await asyncio.wait([running])
-
-
-async def _awaited(result: object) -> None:
+async def _awaited(result: object) -> object:
     """Awaits the result of a handler, which may also be a plain function."""
-    if inspect.isawaitable(result):
-        await result
+    return await result if inspect.isawaitable(result) else result
+
+
+def _check_awaited(result: object) -> None:
+    """Refuses a coroutine or a generator. A task or a delivery runs without being awaited."""
+    if inspect.iscoroutine(result) or not inspect.isawaitable(result):
+        check_finished(result, "the handler has returned a coroutine, which has not run; add `await`")

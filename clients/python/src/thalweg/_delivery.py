@@ -1,0 +1,93 @@
+"""Batches, and the outcomes of their records."""
+
+import threading
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from opentelemetry.trace import Span
+
+from ._errors import Error
+from ._records import Position
+from ._waiting import deadline_in, wait
+from .v1 import producer_pb2
+
+if TYPE_CHECKING:
+    from ._sender import Sender
+
+Outcomes = Sequence[int | Error]
+"""The offset or the failure of each record of a batch."""
+
+
+@dataclass(eq=False)
+class Batch:
+    """Records of one partition that are written together. The sender's lock guards it."""
+
+    sender: "Sender"
+    # None once it is being written. A Delivery keeps its batch, but not the records.
+    request: producer_pb2.ProduceRequest | None
+    topic: str
+    partition: int
+    created: float
+    # The monotonic time after which it takes no further records.
+    open_until: float
+    outcomes: Outcomes | None = None
+    # Set when the listeners have been called.
+    done: threading.Event = field(default_factory=threading.Event)
+    size: int = 0
+    count: int = 0
+    is_hurried: bool = False
+    # What waits for an outcome, with the index of its record.
+    listeners: dict[Callable[[], object], int] = field(default_factory=dict)
+    spans: dict[int, Span] = field(default_factory=dict)
+    # The failures that no `Delivery.result` has raised, by the index of their record.
+    unseen: dict[int, Error] = field(default_factory=dict)
+
+
+class Delivery:
+    """The outcome of one record. If the record fails while nothing waits for it, that is logged."""
+
+    __slots__ = ("_batch", "_index")
+
+    def __init__(self, batch: Batch, index: int) -> None:
+        self._batch, self._index = batch, index
+
+    def result(self, timeout: float | None = None) -> Position:
+        """Waits for the acknowledgement. Raises `Error` if the record has failed; `flush` then omits that failure.
+
+        After `timeout` seconds it raises WAIT_TIMED_OUT. The record may still be written then.
+        """
+        batch = self._batch
+        if batch.outcomes is None:
+            done = threading.Event()
+            self._listen(done.set)
+            try:
+                wait(done.wait, deadline_in(timeout))
+            finally:
+                self._stop_listening(done.set)
+        if batch.outcomes is None:
+            raise batch.sender.timed_out("WAIT_TIMED_OUT", "the record has no acknowledgement yet", True)
+        outcome = batch.outcomes[self._index]
+        if isinstance(outcome, Error):
+            batch.sender.forget_failure(batch, self._index)
+            raise outcome
+        return Position(batch.partition, outcome)
+
+    def done(self) -> bool:
+        """Returns whether the record is acknowledged or has failed."""
+        return self._batch.outcomes is not None
+
+    def add_done_callback(self, callback: Callable[["Delivery"], object]) -> None:
+        """Calls the function with this delivery when it is done. It must not wait: the producer's thread runs it."""
+        self._listen(lambda: callback(self))
+
+    def _listen(self, listener: Callable[[], object]) -> None:
+        with self._batch.sender.lock:
+            if self._batch.outcomes is None:
+                self._batch.listeners[listener] = self._index
+                return
+        listener()
+
+    def _stop_listening(self, listener: Callable[[], object]) -> None:
+        with self._batch.sender.lock:
+            self._batch.listeners.pop(listener, None)
