@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"time"
@@ -105,17 +106,86 @@ func (c *Client) DeleteTopic(ctx context.Context, name string) error {
 	return err.orNil()
 }
 
+// GrowTopic adds partitions until the topic has this many. Keys then go to other partitions than before.
+func (c *Client) GrowTopic(ctx context.Context, name string, partitions int32) error {
+	request := &pb.CreatePartitionsRequest{Topic: name, TotalPartitions: partitions}
+	err := c.call(ctx, c.timeout, pb.AdminService_CreatePartitions_FullMethodName, request, &pb.CreatePartitionsResponse{})
+	if err.is("INVALID_PARTITIONS") {
+		if topic, _ := c.DescribeTopic(ctx, name); topic != nil && len(topic.Partitions) == int(partitions) {
+			return nil
+		}
+	}
+	return err.orNil()
+}
+
+// TopicConfigs returns all settings of a topic, also those that have their defaults.
+func (c *Client) TopicConfigs(ctx context.Context, name string) (map[string]string, error) {
+	var answer pb.DescribeConfigsResponse
+	if err := c.call(ctx, c.timeout, pb.AdminService_DescribeConfigs_FullMethodName, &pb.DescribeConfigsRequest{Topic: name}, &answer); err != nil {
+		return nil, err
+	}
+	configs := map[string]string{}
+	for _, entry := range answer.Configs {
+		configs[entry.Name] = entry.Value
+	}
+	return configs, nil
+}
+
+// ConfigureTopic sets some settings of a topic, and brings the defaults of others back.
+func (c *Client) ConfigureTopic(ctx context.Context, name string, set map[string]string, unset ...string) error {
+	request := &pb.AlterConfigsRequest{Topic: name, Set: set, Unset: unset}
+	return c.call(ctx, c.timeout, pb.AdminService_AlterConfigs_FullMethodName, request, &pb.AlterConfigsResponse{}).orNil()
+}
+
+// PartitionLag tells how far a group has read one partition. A number that is not known is nil.
+type PartitionLag struct {
+	TopicPartition
+	// Committed is the next offset to read.
+	Committed, End, Lag *int64
+}
+
+// GroupLag returns how far a group has read each of its partitions.
+func (c *Client) GroupLag(ctx context.Context, group string) (lags []PartitionLag, _ error) {
+	var answer pb.DescribeGroupsResponse
+	err := c.call(ctx, c.timeout, pb.GroupService_DescribeGroups_FullMethodName, &pb.DescribeGroupsRequest{GroupIds: []string{group}}, &answer)
+	for _, result := range answer.Groups {
+		err = cmp.Or(err, fromField(result.Error))
+		for _, one := range result.Group.GetPartitions() {
+			lags = append(lags, PartitionLag{TopicPartition{one.Topic, one.Partition}, one.CommittedOffset, one.LogEndOffset, one.Lag})
+		}
+	}
+	return lags, err.orNil()
+}
+
+// ResetGroup moves a group without members in these partitions of a topic, or else in all. The zero [Start] is the earliest.
+func (c *Client) ResetGroup(ctx context.Context, group, topic string, to Start, partitions ...int32) error {
+	position := &pb.ListOffsetsPartition{Spec: cmp.Or(to.spec, pb.OffsetSpec_OFFSET_SPEC_EARLIEST), TimestampMs: to.value}
+	request := &pb.ResetOffsetsRequest{
+		GroupId: group, Topics: []*pb.TopicPartitions{{Topic: topic, Partitions: partitions}},
+		To: &pb.ResetOffsetsRequest_Position{Position: position},
+	}
+	if to.isOffset {
+		request.To = &pb.ResetOffsetsRequest_Offset{Offset: to.value}
+	}
+	var answer pb.ResetOffsetsResponse
+	err := c.call(ctx, c.timeout, pb.GroupService_ResetOffsets_FullMethodName, request, &answer)
+	for _, result := range answer.Results {
+		err = cmp.Or(err, fromField(result.Error))
+	}
+	return err.orNil()
+}
+
 // metadata returns what the broker knows about a topic. It needs no right to administer, and no controller.
 func (c *Client) metadata(ctx context.Context, timeout time.Duration, name string) (*pb.Topic, *Error) {
 	request := &pb.MetadataRequest{Topics: []string{name}}
-	for began := time.Now(); ; {
+	for began := c.clock.now(); ; {
 		var answer pb.MetadataResponse
 		if err := c.call(ctx, timeout, pb.ClusterService_Metadata_FullMethodName, request, &answer); err != nil {
 			err.MaybeWritten = false
 			return nil, err
 		}
 		topic, err := onlyTopic(answer.Topics)
-		if err == nil || !err.Retriable || time.Since(began) > newTopicTime || !sleep(ctx, 100*time.Millisecond) {
+		if err == nil || !err.Retriable || c.clock.since(began) > newTopicTime || !sleep(ctx, 100*time.Millisecond) {
 			return topic, err
 		}
 	}

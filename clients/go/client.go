@@ -10,14 +10,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
@@ -48,7 +50,8 @@ type ClientOptions struct {
 // Client is a connection to a cluster. It sends all calls to one address, and moves to the next address when that one
 // fails. Goroutines may share it.
 type Client struct {
-	addresses   []string
+	// The addresses, each with its proxy if it has one.
+	names       []string
 	connections []*grpc.ClientConn
 	current     atomic.Int64
 	token       func(context.Context) (string, error)
@@ -57,6 +60,12 @@ type Client struct {
 	isClosed    atomic.Bool
 	// The senders of producers that need a flush, as keys.
 	unflushed sync.Map
+	// The transactional producers with an open transaction, as keys.
+	transacting sync.Map
+	clock       clock
+	failures    failureLog
+	// The newest failure of any call.
+	lastFailure atomic.Pointer[Error]
 	// Ends when Close has flushed.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -78,12 +87,18 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 		c.token = TokenFile(path)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.failures.log = c.log
+	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
 		address = strings.TrimSpace(address)
 		if _, port, err := net.SplitHostPort(address); err != nil || port == "" || strings.Contains(address, "/") {
 			return nil, errors.Join(fmt.Errorf("thalweg: each address must be HOST:PORT: %q", address), c.Close())
 		}
-		connection, err := grpc.NewClient("passthrough:///"+address,
+		name, route := address, grpc.WithNoProxy()
+		if proxy := proxyFor(address); proxy != nil {
+			name, route = address+" through the proxy "+proxy.Host, grpc.EmptyDialOption{}
+		}
+		connection, err := grpc.NewClient("passthrough:///"+address, route,
 			grpc.WithTransportCredentials(transport),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(256<<20)),
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
@@ -94,23 +109,40 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
-		c.addresses, c.connections = append(c.addresses, address), append(c.connections, connection)
+		c.names, c.connections = append(c.names, name), append(c.connections, connection)
 	}
 	return c, nil
 }
 
-// Close flushes all producers, and then ends all calls. It returns and logs the failures of the flushes. Stop the
-// consumers first, so that they can commit.
+// proxyFor returns the proxy of HTTPS_PROXY and NO_PROXY for an address, or nil. Loopback has none.
+func proxyFor(address string) *url.URL {
+	host, _, _ := net.SplitHostPort(address)
+	if host == "" || strings.HasSuffix("."+strings.ToLower(host), ".localhost") || net.ParseIP(host).IsUnspecified() {
+		return nil
+	}
+	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}})
+	return proxy
+}
+
+// Close is [Client.Shutdown] without a limit of its own. A program must call one of them before it ends, or it loses the
+// messages in its buffers.
 func (c *Client) Close() error {
+	return c.Shutdown(context.Background())
+}
+
+// Shutdown aborts open transactions, flushes all producers, and then ends all calls. It returns the failures of the
+// flushes. The messages that are left when the context ends fail. Stop the consumers first, so that they can commit.
+func (c *Client) Shutdown(ctx context.Context) error {
 	if c.isClosed.Swap(true) {
 		return nil
 	}
+	defer c.failures.flush()
 	var errs []error
+	for p := range c.transacting.Range {
+		errs = append(errs, p.(*TransactionalProducer).Close(ctx))
+	}
 	for s := range c.unflushed.Range {
-		if err := s.(*sender).flush(c.ctx); err != nil {
-			c.log.Error("thalweg: records were not written", "error", err)
-			errs = append(errs, err)
-		}
+		errs = append(errs, s.(*sender).close(ctx))
 	}
 	c.cancel()
 	for _, connection := range c.connections {
@@ -141,70 +173,75 @@ func (c *Client) failed(at int64, status error, trailers metadata.MD) *Error {
 	if c.ctx.Err() != nil {
 		return &Error{Code: "CLOSED", Message: "the client is closed", MaybeWritten: true}
 	}
-	err := fromStatus(status, trailers, c.addresses[at])
+	err := fromStatus(status, trailers, c.names[at])
+	c.lastFailure.Store(err.copy())
 	if err.Code == "CONNECTION_FAILED" || err.Code == "SHUTTING_DOWN" {
-		c.current.CompareAndSwap(at, (at+1)%int64(len(c.addresses)))
+		c.current.CompareAndSwap(at, (at+1)%int64(len(c.names)))
 	}
 	return err
 }
 
 // call makes a unary call, and retries it until the timeout. The request must be safe to repeat.
 func (c *Client) call(ctx context.Context, timeout time.Duration, method string, request, response any) *Error {
-	began, maybeWritten, hasWarned := time.Now(), false, false
+	began, maybeWritten, hasWarned := c.clock.now(), false, false
+	var cause *Error
 	for failures := 1; ; failures++ {
-		err := c.attempt(ctx, min(timeout-time.Since(began), attemptTimeout), method, request, response)
+		err := c.attempt(ctx, min(timeout-c.clock.since(began), attemptTimeout), method, request, response)
 		if err == nil {
 			return nil
 		}
 		maybeWritten = maybeWritten || err.MaybeWritten
-		err.MaybeWritten = maybeWritten
-		pause := pauseAfter(failures)
-		if !err.Retriable || time.Since(began)+pause >= timeout {
-			return err
+		// An attempt that only ran out of time tells less than the one before.
+		isCutShort := errors.Is(ctx.Err(), context.DeadlineExceeded) || c.clock.since(began) >= timeout-10*time.Millisecond
+		if cause == nil || !err.Retriable || !isCutShort {
+			cause = err
 		}
-		if !hasWarned && time.Since(began) > warnAfter {
+		cause.MaybeWritten = maybeWritten
+		if s, ok := ctx.Value(causeKey{}).(*atomic.Pointer[Error]); ok && cause.Retriable {
+			s.Store(cause.copy())
+		}
+		pause := pauseAfter(failures)
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			cause.cause = ctx.Err()
+		}
+		// Administration waits only a moment for a topic that is unknown.
+		isAdministration := strings.Contains(method, "AdminService") || method == pb.GroupService_ResetOffsets_FullMethodName
+		if isAdministration && cause.is("UNKNOWN_TOPIC") && c.clock.since(began) > newTopicTime {
+			return cause
+		}
+		if !cause.Retriable || c.clock.since(began)+pause >= timeout {
+			return cause
+		}
+		if !hasWarned && c.clock.since(began) > warnAfter {
 			hasWarned = true
-			c.log.Warn("thalweg: a call fails; retrying", "method", method, "error", err)
+			c.log.Warn("thalweg: a call fails; retrying", "method", method, "error", cause)
 		}
 		if !sleep(ctx, pause) {
-			err.cause = ctx.Err()
-			return err
+			cause.cause = ctx.Err()
+			return cause
 		}
 	}
 }
 
-func (c *Client) attempt(ctx context.Context, timeout time.Duration, method string, request, response any) *Error {
+// causeKey is the key of a context's value in which calls store each failure that they retry.
+type causeKey struct{}
+
+func (c *Client) attempt(ctx context.Context, timeout time.Duration, method string, request, response any, options ...grpc.CallOption) *Error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ctx, err := c.authorize(ctx)
+	authorized, err := c.authorize(ctx)
 	if err != nil {
 		return err
 	}
 	var trailers metadata.MD
 	at := c.current.Load()
-	if status := c.connections[at].Invoke(ctx, method, request, response, grpc.Trailer(&trailers)); status != nil {
+	if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
 		if errors.Is(ctx.Err(), context.Canceled) && c.ctx.Err() == nil {
 			return &Error{Code: "CLOSED", Message: "the context was cancelled", MaybeWritten: true, cause: ctx.Err()}
 		}
 		return c.failed(at, status, trailers)
 	}
 	return nil
-}
-
-// pauseAfter returns the time to wait after this many failures in a row.
-func pauseAfter(failures int) time.Duration {
-	longest := min(25*time.Millisecond<<min(failures, 6), time.Second)
-	return longest - rand.N(longest/3)
-}
-
-// sleep returns false if the context ends first.
-func sleep(ctx context.Context, duration time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(duration):
-		return true
-	}
 }
 
 func orZero[T any](options *T) T {

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
+	"sync"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -37,34 +37,46 @@ type ConsumerOptions struct {
 	SessionTimeout time.Duration
 	// InstanceID makes the member static: it keeps its partitions through a restart within the session timeout.
 	InstanceID string
+	// ManualCommit lets only [Consumer.Commit] commit. By default, finished records are committed.
+	ManualCommit bool
+	// OnAssigned gets the member's new partitions, before their first record. It may call [Consumer.SeekTo].
+	OnAssigned PartitionsFunc
+	// OnRevoked gets the partitions that the member gives back or has lost, after their last record. It may commit.
+	OnRevoked PartitionsFunc
 }
 
-// RunOptions are the options of [Consumer.Run]. Zero values mean the defaults.
-type RunOptions struct {
-	// Concurrency is the most partitions that are handled at the same time. Default 1.
-	Concurrency int
-	// Attempts is how often the handler is called for a record that fails. Default 3.
-	Attempts int
-	// DeadLetter is the topic for records that have failed in all attempts. Without it the consumer stops at such a record.
-	DeadLetter string
+// PartitionsFunc gets a change of a member's partitions. It runs where the handler or the loop runs. An error stops the
+// consumer.
+type PartitionsFunc func(context.Context, []TopicPartition) error
+
+// Health is the state of a consumer, for a health check.
+type Health struct {
+	// Problem tells why the consumer is not a working member of its group. It is nil if it is one.
+	Problem error
+	// Partitions are those that it reads. A healthy member has none if the group has more members than partitions.
+	Partitions []TopicPartition
 }
 
 // Consumer reads topics as a member of a group, and commits only finished records.
 //
-// Each call of its methods joins the group. When the context of the call ends, the member finishes its current records,
+// Each call of Records, Run, RunBatches or Transform joins the group. When the context of the call ends, the member finishes its current records,
 // commits and leaves. That is not an error.
 type Consumer struct {
 	client  *Client
 	group   string
 	topics  []string
 	options ConsumerOptions
+
+	mu sync.Mutex
+	// The members of the calls that run.
+	members []*subscription
 }
 
 // Consumer returns a consumer of the topics. The members of the group share their partitions. The options may be nil.
 func (c *Client) Consumer(group string, topics []string, options *ConsumerOptions) *Consumer {
 	o := orZero(options)
 	o.CommitInterval, o.JobTimeout = cmp.Or(o.CommitInterval, 5*time.Second), cmp.Or(o.JobTimeout, time.Hour)
-	return &Consumer{c, group, slices.Clone(topics), o}
+	return &Consumer{client: c, group: group, topics: slices.Clone(topics), options: o}
 }
 
 func (c *Consumer) memberOptions() *pb.MemberOptions {
@@ -89,8 +101,8 @@ func (c *Consumer) memberOptions() *pb.MemberOptions {
 // for the next one. So a break, a return or a panic leaves the current record uncommitted, and the group gets it again.
 func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		s := c.subscribe(ctx, false)
-		j := s.next(nil, 1)
+		s, ctx := c.subscribe(ctx, false, false), context.WithoutCancel(ctx)
+		j := s.next(ctx, nil, 1, -1)
 		defer func() {
 			if j == nil {
 				return
@@ -100,7 +112,7 @@ func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 				s.member.log.Error("thalweg: the consumer has failed", "error", err)
 			}
 		}()
-		for ; j != nil; j = s.next(j, 1) {
+		for ; j != nil; j = s.next(ctx, j, 1, -1) {
 			if len(j.records) > 0 && !yield(&j.records[0], nil) {
 				return
 			}
@@ -111,119 +123,25 @@ func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	}
 }
 
-// Run calls the handler for each record until the context ends. A record is finished when the handler returns nil. If
-// it fails in all attempts and there is no dead-letter topic, Run returns HANDLER_FAILED. The options may be nil.
-//
-// The handler's context has the record's trace. It outlives ctx, and ends after the JobTimeout.
-func (c *Consumer) Run(ctx context.Context, handler func(context.Context, *Record) error, options *RunOptions) error {
-	r := runner{handler: handler, options: orZero(options), deadLetters: newSender(c.client, ProducerOptions{Linger: -1, BufferBytes: 64 << 20}, "")}
-	if r.options.Concurrency < 0 || r.options.Attempts < 0 {
-		return &Error{Code: "INVALID_REQUEST", Message: "Concurrency and Attempts must not be negative"}
-	}
-	if slices.Contains(c.topics, r.options.DeadLetter) {
-		return &Error{Code: "INVALID_REQUEST", Message: "the consumer reads its dead-letter topic, so a failed record would come back for ever"}
-	}
-	if r.options.DeadLetter != "" {
-		if err := r.deadLetters.lookUp(ctx, r.options.DeadLetter); err != nil {
-			err.Message = "the dead-letter topic: " + err.Message
-			return unlessStopped(ctx, err)
-		}
-	}
-	r.subscription = c.subscribe(ctx, false)
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	for range max(r.options.Concurrency, 1) {
-		go r.work(ctx)
-	}
-	return r.wait()
-}
-
-func unlessStopped(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
-}
-
-// runner calls the handler of [Consumer.Run].
-type runner struct {
-	*subscription
-	handler     func(context.Context, *Record) error
-	options     RunOptions
-	deadLetters *sender
-}
-
-func (r *runner) work(ctx context.Context) {
-	for j := r.next(nil, 1); j != nil; j = r.next(j, 1) {
-		if len(j.records) == 0 {
-			continue
-		}
-		if isFinished, err := r.handle(j.records[0].TraceContext(ctx), &j.records[0]); !isFinished {
-			r.abandon(j, err)
-			return
-		}
-	}
-}
-
-// handle retries the record until it is finished, or the member stops.
-func (r *runner) handle(ctx context.Context, record *Record) (isFinished bool, _ error) {
-	for attempt := 1; ; attempt++ {
-		cause := r.handler(ctx, record)
-		if cause == nil {
-			return true, nil
-		}
-		r.member.log.Warn("thalweg: the handler has failed", "attempt", attempt, "error", handlerFailed(record, cause))
-		if attempt >= cmp.Or(r.options.Attempts, 3) {
-			err := r.giveUp(ctx, record, cause)
-			return err == nil, err
-		}
-		if !sleep(r.running, min(100*time.Millisecond<<min(attempt, 7), 10*time.Second)) {
-			return false, nil
-		}
-	}
-}
-
-// giveUp writes the record to the dead-letter topic, and waits for the acknowledgement.
-func (r *runner) giveUp(ctx context.Context, record *Record, cause error) error {
-	if r.options.DeadLetter == "" {
-		return handlerFailed(record, cause)
-	}
-	text := cause.Error()
-	headers := append(slices.Clone(record.Headers),
-		Header{"thalweg-dead-letter-topic", []byte(record.Topic)},
-		Header{"thalweg-dead-letter-partition", fmt.Append(nil, record.Partition)},
-		Header{"thalweg-dead-letter-offset", fmt.Append(nil, record.Offset)},
-		Header{"thalweg-dead-letter-error", []byte(strings.ToValidUTF8(text[:min(len(text), 1000)], ""))})
-	delivery, err := r.deadLetters.send(ctx, r.options.DeadLetter, &Message{Key: record.Key, Value: record.Value, Headers: headers})
-	if err == nil {
-		_, err = delivery.Wait(ctx)
-	}
-	return err
-}
-
-func handlerFailed(record *Record, cause error) error {
-	text := fmt.Sprintf("%s-%d at offset %d: %v", record.Topic, record.Partition, record.Offset, cause)
-	return &Error{Code: "HANDLER_FAILED", Message: text, cause: cause}
-}
-
 // Transform calls the handler for each record until the context ends, so that the messages it sends count exactly once.
 //
 // Each transaction commits the sent messages together with the offsets of their input. After an aborted transaction,
 // the handler gets that input again. If the handler fails, the transaction is aborted, and Transform returns HANDLER_FAILED.
 func (c *Consumer) Transform(ctx context.Context, producer *TransactionalProducer, handler func(context.Context, *Record, *Transaction) error) error {
+	if handler == nil || producer == nil {
+		return &Error{Code: "INVALID_REQUEST", Message: "the producer or the handler is nil"}
+	}
 	// This ends a transaction of an earlier process, which would hold back the offsets.
-	producer.mu.Lock()
-	err := producer.prepare(ctx)
-	producer.mu.Unlock()
-	if err != nil {
+	if err := untilAnswered(ctx, producer.takeTurn); err != nil {
 		return unlessStopped(ctx, err)
 	}
-	s := c.subscribe(ctx, true)
+	producer.turn.release()
+	s := c.subscribe(ctx, true, false)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	go func() {
 		timeouts := 0
-		for j := s.next(nil, transactionRecords); j != nil; j = s.next(j, transactionRecords) {
+		for j := s.next(ctx, nil, transactionRecords, -1); j != nil; j = s.next(ctx, j, transactionRecords, -1) {
 			err := transformJob(ctx, s, j, producer, handler)
 			failure, _ := errors.AsType[*Error](err)
 			if failure.is("TRANSACTION_TIMED_OUT") {
@@ -231,7 +149,8 @@ func (c *Consumer) Transform(ctx context.Context, producer *TransactionalProduce
 			} else if err == nil {
 				timeouts = 0
 			}
-			if failure != nil && failure.Retriable && timeouts < maxTimeouts {
+			isStopped := errors.Is(err, context.Canceled) && !failure.is("HANDLER_FAILED")
+			if isStopped || (failure != nil && failure.Retriable && timeouts < maxTimeouts) {
 				s.member.log.Warn("thalweg: a transaction has failed; continuing at the committed offsets", "error", err)
 				s.rewind(j)
 			} else if err != nil {
@@ -246,11 +165,104 @@ func transformJob(ctx context.Context, s *subscription, j *job, producer *Transa
 	handled := 0
 	return producer.transact(ctx, func(transaction *Transaction) error {
 		for began := time.Now(); handled < len(j.records) && (handled == 0 || time.Since(began) < transactionTime); handled++ {
-			record := &j.records[handled]
-			if err := handler(record.TraceContext(ctx), record, transaction); err != nil {
-				return handlerFailed(record, err)
+			records := j.records[handled : handled+1]
+			handle := func(ctx context.Context) error { return handler(ctx, &records[0], transaction) }
+			if err := traced(ctx, records, s.memberOptions.GroupId, handle); err != nil {
+				return handlerFailed(records, err)
 			}
 		}
 		return nil
-	}, func() *pb.CommitOffsetsRequest { return s.offsetsOf(j, handled) })
+	}, func() *pb.CommitOffsetsRequest { return s.offsetsOf(j, handled) }, func() (context.Context, context.CancelFunc) { return s.untilStop(ctx) })
+}
+
+// untilAnswered repeats a step before the start until the cluster answers, or the context ends.
+func untilAnswered(ctx context.Context, step func(context.Context) *Error) *Error {
+	for {
+		if err := step(ctx); err == nil || !err.Retriable || err.is("UNKNOWN_TOPIC") || !sleep(ctx, tick) {
+			return err
+		}
+	}
+}
+
+func unlessStopped(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+func (c *Consumer) track(s *subscription, isRunning bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.members = slices.DeleteFunc(c.members, func(one *subscription) bool { return one == s }); isRunning {
+		c.members = append(c.members, s)
+	}
+}
+
+// controlled returns the member for a commit or a seek.
+func (c *Consumer) controlled() (*subscription, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.members) != 1 || c.members[0].receiving.Err() != nil {
+		return nil, &Error{Code: "CLOSED", Message: "commits and seeks work only while exactly one call of the consumer runs; at a stop, commit in OnRevoked"}
+	}
+	if c.members[0].member.isTransactional {
+		return nil, &Error{Code: "INVALID_REQUEST", Message: "commits and seeks do not work in Transform, whose transactions decide the offsets"}
+	}
+	return c.members[0], nil
+}
+
+// Commit commits these records and all before them, and waits for the answer. It logs and returns false if some may be
+// read again: because the member no longer has their partition, or because the cluster does not answer. In that case it
+// goes on trying.
+func (c *Consumer) Commit(ctx context.Context, records ...*Record) (bool, error) {
+	s, err := c.controlled()
+	if err != nil {
+		return false, err
+	}
+	return s.commitByHand(ctx, records, false)
+}
+
+// CommitAll is like [Consumer.Commit] for all records that the application has got.
+func (c *Consumer) CommitAll(ctx context.Context) (bool, error) {
+	s, err := c.controlled()
+	if err != nil {
+		return false, err
+	}
+	return s.commitByHand(ctx, nil, true)
+}
+
+// SeekTo lets a partition of this member continue at an offset. Call it in a handler, a loop or OnAssigned.
+func (c *Consumer) SeekTo(topic string, partition int32, offset int64) error {
+	s, err := c.controlled()
+	if err != nil {
+		return err
+	}
+	if offset < 0 {
+		return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf("an offset is 0 or more, not %d", offset)}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.member.seek(place{topic, partition}, offset).orNil()
+}
+
+// Health tells whether the consumer is a working member of its group. Any goroutine may call it.
+func (c *Consumer) Health() (health Health) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isJoined := len(c.members) > 0
+	for _, s := range c.members {
+		s.mu.Lock()
+		if s.running.Err() != nil {
+			health.Problem = cmp.Or(s.failure, errors.New("the consumer is stopping"))
+		}
+		isJoined, health.Partitions = isJoined && s.member.isJoined, append(health.Partitions, s.member.assignment()...)
+		s.mu.Unlock()
+	}
+	if cause := c.client.lastFailure.Load(); !isJoined && health.Problem == nil {
+		if health.Problem = errors.New("the consumer is not in its group"); cause != nil {
+			health.Problem = fmt.Errorf("%w: %w", health.Problem, cause)
+		}
+	}
+	return health
 }

@@ -1,6 +1,7 @@
 package thalweg
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,6 +30,31 @@ func (e *Error) Error() string { return e.Code + ": " + e.Message }
 
 // Unwrap returns the error of a handler or of a context, if that was the cause.
 func (e *Error) Unwrap() error { return e.cause }
+
+// Permanent marks an error of a handler after which further attempts cannot succeed, for example because the record is
+// malformed. It returns nil for nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanent{err}
+}
+
+type permanent struct{ error }
+
+func (p permanent) Unwrap() error { return p.error }
+
+// endedWithCause returns the error of a call whose context has ended while it waited for another call.
+func (c *Client) endedWithCause(ctx context.Context) *Error {
+	err := &Error{Code: "CLOSED", Message: "the context has ended: " + ctx.Err().Error(), cause: ctx.Err()}
+	if last := c.lastFailure.Load(); last != nil {
+		err.Message += "; the last failure: " + last.Error()
+	}
+	return err
+}
+
+// copy returns an error that the caller may change.
+func (e *Error) copy() *Error { return new(*e) }
 
 // is tells whether there is an error, and it has one of the codes.
 func (e *Error) is(codes ...string) bool { return e != nil && slices.Contains(codes, e.Code) }

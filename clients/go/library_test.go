@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"os"
+	"sync"
 	"testing"
 	"time"
 )
@@ -98,4 +99,48 @@ func TestACancelledTransactionIsAborted(t *testing.T) {
 	}
 	must(t, write("committed", false))
 	expectFirstValue(t, topic, "committed")
+}
+
+func TestCallsAtTheSameTimeShareOneLookup(t *testing.T) {
+	// A lookup of an unknown topic takes two seconds, so one after the other would exceed the limit.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	producer := connect(t).Producer("missing", nil)
+	var sends sync.WaitGroup
+	errs := make([]error, 200)
+	for at := range errs {
+		sends.Go(func() { _, errs[at] = producer.Send(ctx, Message{}) })
+	}
+	sends.Wait()
+	for _, err := range errs {
+		expectCode(t, err, "UNKNOWN_TOPIC")
+	}
+}
+
+func TestASendThatFailsAfterItsFunctionHasReturnedPreventsTheCommit(t *testing.T) {
+	client, topic := withTopic(t)
+	producer := client.TransactionalProducer(topic, nil)
+	expectCode(t, producer.Transact(t.Context(), func(transaction *Transaction) error {
+		_, err := transaction.Send(t.Context(), topic, Message{Value: []byte("debit")})
+		go transaction.Send(t.Context(), "missing", Message{})
+		for transaction.mu.TryLock() {
+			transaction.mu.Unlock()
+			time.Sleep(time.Millisecond)
+		}
+		return err
+	}), "TRANSACTION_ABORTED")
+}
+
+func TestTheWaitForAnotherTransactionEndsWithItsContext(t *testing.T) {
+	client, topic := withTopic(t)
+	producer := client.TransactionalProducer(topic, nil)
+	must(t, producer.Transact(t.Context(), func(*Transaction) error {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := producer.Transact(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Error(err)
+		}
+		return nil
+	}))
+	expectCode(t, client.Consumer(topic, []string{topic}, nil).Run(t.Context(), nil, nil), "INVALID_REQUEST")
 }

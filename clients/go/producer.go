@@ -38,19 +38,60 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return p.sender.flush(ctx)
 }
 
-// Delivery is the outcome of one message.
+// Close refuses further messages, and flushes. The messages that are left when the context ends fail.
+func (p *Producer) Close(ctx context.Context) error {
+	return p.sender.close(ctx)
+}
+
+// Delivery is the outcome of one message. If the message fails while nothing waits for it, that is logged.
 type Delivery struct {
 	batch *batch
 	index int
 }
 
-// Wait waits for the acknowledgement or the failure of the message.
+// Wait waits for the acknowledgement or the failure of the message. If the context ends first, the message may still be
+// written.
 func (d Delivery) Wait(ctx context.Context) (Position, error) {
 	select {
-	case <-ctx.Done():
-		return Position{}, ctx.Err()
 	case <-d.batch.done:
+		return d.result()
+	default:
 	}
+	d.await(1)
+	defer d.await(-1)
+	select {
+	case <-ctx.Done():
+		return Position{}, d.batch.sender.explain(ctx.Err())
+	case <-d.batch.done:
+		return d.result()
+	}
+}
+
+// Done returns a channel that is closed when the message is acknowledged or has failed. Wait then tells which.
+func (d Delivery) Done() <-chan struct{} { return d.batch.done }
+
+// OnDone calls the function with the outcome. It must not wait, because the producer's goroutine runs it.
+func (d Delivery) OnDone(callback func(Position, error)) {
+	b := d.batch
+	b.sender.mu.Lock()
+	isDone := b.outcomes != nil
+	if !isDone {
+		b.callbacks = append(b.callbacks, func() { callback(d.result()) })
+		b.awaited[d.index]++
+	}
+	b.sender.mu.Unlock()
+	if isDone {
+		callback(d.result())
+	}
+}
+
+func (d Delivery) await(change int) {
+	d.batch.sender.mu.Lock()
+	defer d.batch.sender.mu.Unlock()
+	d.batch.awaited[d.index] += change
+}
+
+func (d Delivery) result() (Position, error) {
 	outcome := d.batch.outcomes[d.index]
 	if outcome.err != nil {
 		d.batch.sender.forgetFailure(d.batch, d.index)

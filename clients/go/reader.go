@@ -85,7 +85,7 @@ func (r *reader) begin(ctx context.Context) *Error {
 	}
 	// A wrong id makes the next call fail.
 	r.topicID, _ = hex.DecodeString(known.TopicId)
-	r.lookedUpAt, r.failingSince = time.Now(), map[int32]time.Time{}
+	r.lookedUpAt, r.failingSince = r.client.clock.now(), map[int32]time.Time{}
 	partitions := slices.Compact(slices.Sorted(slices.Values(r.options.Partitions)))
 	if len(partitions) == 0 {
 		for _, one := range known.Partitions {
@@ -135,14 +135,14 @@ func (r *reader) offsets(ctx context.Context, start Start, partitions ...int32) 
 		}
 		request.Partitions = append(request.Partitions, one)
 	}
-	for began := time.Now(); ; {
+	for began := r.client.clock.now(); ; {
 		var answer pb.ListOffsetsResponse
 		err := r.client.call(ctx, r.client.timeout, pb.ConsumerService_ListOffsets_FullMethodName, request, &answer)
 		offsets := map[int32]int64{}
 		for _, result := range answer.Results {
 			offsets[result.Partition], err = result.Offset, cmp.Or(err, fromField(result.Error))
 		}
-		if err == nil || !err.Retriable || time.Since(began) > r.client.timeout || !sleep(ctx, readRetryPause) {
+		if err == nil || !err.Retriable || r.client.clock.since(began) > r.client.timeout || !sleep(ctx, readRetryPause) {
 			return offsets, err
 		}
 	}
@@ -150,12 +150,12 @@ func (r *reader) offsets(ctx context.Context, start Start, partitions ...int32) 
 
 // poll returns the next records, or none after a second.
 func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
-	if len(r.options.Partitions) == 0 && !r.options.UntilEnd && time.Since(r.lookedUpAt) > metadataAge {
+	if len(r.options.Partitions) == 0 && !r.options.UntilEnd && r.client.clock.since(r.lookedUpAt) > metadataAge {
 		known, err := r.client.metadata(ctx, r.client.timeout, r.topic)
 		if err != nil {
 			return nil, err
 		}
-		for r.lookedUpAt = time.Now(); len(r.positions) < len(known.Partitions); {
+		for r.lookedUpAt = r.client.clock.now(); len(r.positions) < len(known.Partitions); {
 			r.add(int32(len(r.positions)), 0)
 		}
 	}
@@ -210,8 +210,8 @@ func (r *reader) recover(ctx context.Context, position *pb.FetchPartition, err *
 			return nil
 		}
 	}
-	r.failingSince[index] = cmp.Or(r.failingSince[index], time.Now())
-	if !err.Retriable || time.Since(r.failingSince[index]) > r.client.timeout {
+	r.failingSince[index] = cmp.Or(r.failingSince[index], r.client.clock.now())
+	if !err.Retriable || r.client.clock.since(r.failingSince[index]) > r.client.timeout {
 		return err
 	}
 	return nil

@@ -35,6 +35,12 @@ type Position struct {
 	Offset    int64
 }
 
+// TopicPartition is a partition of a topic.
+type TopicPartition struct {
+	Topic     string
+	Partition int32
+}
+
 // Record is a record that was read. A nil key or value is null.
 type Record struct {
 	Topic     string

@@ -3,14 +3,17 @@ package thalweg
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -54,7 +57,11 @@ type batch struct {
 	encoded []byte
 	ends    []int
 	size    int
-	// Closed when the outcomes are set.
+	// The number of waits and callbacks, by the index of their record.
+	awaited   map[int]int
+	callbacks []func()
+	spans     map[int]trace.Span
+	// Closed when the outcomes are set, and the callbacks have run.
 	done     chan struct{}
 	outcomes []outcome
 	// The indexes of the failures that no Wait has returned.
@@ -63,6 +70,8 @@ type batch struct {
 
 // batchQueue has the batches of one partition. One goroutine writes them, one after the other.
 type batchQueue struct {
+	// Ends when the sender gives its batches up.
+	ctx     context.Context
 	waiting []*batch
 	writing *batch
 	// The newest batch, until the queue is idle.
@@ -96,7 +105,21 @@ type sender struct {
 	queues     map[place]*batchQueue
 	busyQueues int
 	// The batches with unseen failures since the last flush.
-	failed []*batch
+	failed   []*batch
+	isClosed bool
+	// The context of new queues, and what ends it with an *Error as the cause.
+	writing     context.Context
+	stopWriting context.CancelCauseFunc
+	// Why the last attempt to write has failed.
+	cause atomic.Pointer[Error]
+
+	lookups turn
+	// The last lookup that has failed. The turn guards it.
+	failedLookup struct {
+		topic string
+		at    time.Time
+		err   *Error
+	}
 
 	identityMu sync.Mutex
 	identity   *identity
@@ -106,23 +129,60 @@ func newSender(client *Client, o ProducerOptions, transactionalID string) *sende
 	o.Linger = max(cmp.Or(o.Linger, 5*time.Millisecond), 0)
 	o.BufferBytes = cmp.Or(o.BufferBytes, 32<<20)
 	o.DeliveryTimeout = cmp.Or(o.DeliveryTimeout, 120*time.Second)
-	return &sender{
+	s := &sender{
 		client: client, options: o, transactionalID: transactionalID,
 		room: semaphore.NewWeighted(int64(o.BufferBytes)), requests: semaphore.NewWeighted(maxRequests),
-		topics: map[string]*topicState{}, queues: map[place]*batchQueue{},
+		topics: map[string]*topicState{}, queues: map[place]*batchQueue{}, lookups: make(turn, 1),
 	}
+	s.allowWriting()
+	return s
 }
 
-// lookUp gets the number of partitions. It fails if the topic does not exist.
+// allowWriting gives new queues a new context. The client's context is not its parent, which would keep the sender alive.
+func (s *sender) allowWriting() {
+	s.writing, s.stopWriting = context.WithCancelCause(context.WithValue(context.Background(), causeKey{}, &s.cause))
+}
+
+// explain adds the reason why records are not written to the error of a wait, if there is one.
+func (s *sender) explain(err error) error {
+	if cause := s.cause.Load(); cause != nil {
+		return fmt.Errorf("%w; the last failure: %v", err, cause)
+	}
+	return err
+}
+
+// lookUp gets the number of partitions. It fails if the topic does not exist. Calls at the same time share one lookup.
 func (s *sender) lookUp(ctx context.Context, topic string) *Error {
-	found, err := s.client.metadata(ctx, s.options.DeliveryTimeout, topic)
+	began := s.client.clock.now()
+	if !s.lookups.take(ctx) {
+		return s.client.endedWithCause(ctx)
+	}
+	defer s.lookups.release()
+	s.mu.Lock()
+	isFresh := s.topics[topic] != nil && s.topics[topic].lookedUpAt.After(began)
+	s.mu.Unlock()
+	if isFresh {
+		return nil
+	}
+	if s.failedLookup.topic == topic && s.failedLookup.at.After(began) {
+		return s.failedLookup.err.copy()
+	}
+	err := s.lookUpNow(ctx, topic, max(s.options.DeliveryTimeout-s.client.clock.since(began), time.Second))
+	if err != nil && ctx.Err() == nil {
+		s.failedLookup.topic, s.failedLookup.at, s.failedLookup.err = topic, s.client.clock.now(), err.copy()
+	}
+	return err
+}
+
+func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Duration) *Error {
+	found, err := s.client.metadata(ctx, timeout, topic)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	count := int32(len(found.Partitions))
-	s.topics[topic] = &topicState{partitions: count, lookedUpAt: time.Now(), sticky: rand.N(count)}
+	s.topics[topic] = &topicState{partitions: count, lookedUpAt: s.client.clock.now(), sticky: rand.N(count)}
 	return nil
 }
 
@@ -137,7 +197,7 @@ func (s *sender) choosePartition(topic string, message *Message, now time.Time) 
 	if now.Sub(known.lookedUpAt) > metadataAge {
 		known.lookedUpAt = now
 		// After a failure, the old number stays.
-		go s.lookUp(s.client.ctx, topic)
+		go s.lookUpNow(s.client.ctx, topic, metadataAge)
 	}
 	switch {
 	case message.Partition != nil:
@@ -150,6 +210,15 @@ func (s *sender) choosePartition(topic string, message *Message, now time.Time) 
 }
 
 func (s *sender) send(ctx context.Context, topic string, message *Message) (Delivery, error) {
+	ctx, span := startSend(ctx, topic)
+	delivery, err := s.add(ctx, topic, message, span)
+	if err != nil && span != nil {
+		endSpan(span, err)
+	}
+	return delivery, err
+}
+
+func (s *sender) add(ctx context.Context, topic string, message *Message, span trace.Span) (Delivery, error) {
 	record := message.toProto(ctx)
 	length := proto.Size(record)
 	size := length + recordOverhead + headerOverhead*len(record.Headers)
@@ -157,13 +226,13 @@ func (s *sender) send(ctx context.Context, topic string, message *Message) (Deli
 		text := fmt.Sprintf("the record needs %d bytes, and this producer's limit is %d", size, limit)
 		return Delivery{}, &Error{Code: "MESSAGE_TOO_LARGE", Message: text}
 	}
-	now := time.Now()
+	now := s.client.clock.now()
 	partition, isKnown := s.choosePartition(topic, message, now)
 	if !isKnown {
 		if err := s.lookUp(ctx, topic); err != nil {
 			return Delivery{}, err
 		}
-		now = time.Now()
+		now = s.client.clock.now()
 		if partition, isKnown = s.choosePartition(topic, message, now); !isKnown {
 			return Delivery{}, &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("topic %s has no partition %d", topic, partition)}
 		}
@@ -172,15 +241,15 @@ func (s *sender) send(ctx context.Context, topic string, message *Message) (Deli
 		if err := s.waitForRoom(ctx, size); err != nil {
 			return Delivery{}, err
 		}
-		now = time.Now()
+		now = s.client.clock.now()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.batchFor(place{topic, partition}, size, now)
 	// Close sets the flag before it looks for senders, so it flushes each record that passes here.
-	if s.client.isClosed.Load() {
+	if s.client.isClosed.Load() || s.isClosed {
 		s.room.Release(int64(size))
-		return Delivery{}, &Error{Code: "CLOSED", Message: "the client is closed"}
+		return Delivery{}, &Error{Code: "CLOSED", Message: "the producer or its client is closed"}
 	}
 	encoded := protowire.AppendVarint(protowire.AppendTag(b.encoded, 1, protowire.BytesType), uint64(length))
 	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(encoded, record)
@@ -188,16 +257,20 @@ func (s *sender) send(ctx context.Context, topic string, message *Message) (Deli
 		s.room.Release(int64(size))
 		return Delivery{}, &Error{Code: "INVALID_REQUEST", Message: err.Error()}
 	}
+	if span != nil {
+		b.spans[len(b.ends)] = span
+	}
 	b.encoded, b.ends, b.size = encoded, append(b.ends, len(encoded)), b.size+size
 	return Delivery{b, len(b.ends) - 1}, nil
 }
 
 func (s *sender) waitForRoom(ctx context.Context, size int) *Error {
 	s.hurryAll()
-	ctx, cancel := context.WithTimeout(ctx, s.options.DeliveryTimeout)
+	ctx, cancel := s.client.clock.withDeadline(ctx, s.client.clock.now().Add(s.options.DeliveryTimeout))
 	defer cancel()
-	if err := s.room.Acquire(ctx, int64(size)); err != nil {
-		return &Error{Code: "BUFFER_FULL", Message: "the buffer has no room: " + err.Error(), Retriable: true, cause: err}
+	if s.room.Acquire(ctx, int64(size)) != nil {
+		err := context.Cause(ctx)
+		return &Error{Code: "BUFFER_FULL", Message: "the buffer has no room: " + s.explain(err).Error(), Retriable: true, cause: err}
 	}
 	return nil
 }
@@ -206,7 +279,7 @@ func (s *sender) waitForRoom(ctx context.Context, size int) *Error {
 func (s *sender) batchFor(at place, size int, now time.Time) *batch {
 	q := s.queues[at]
 	if q == nil {
-		q = &batchQueue{hurry: make(chan struct{}, 1)}
+		q = &batchQueue{ctx: s.writing, hurry: make(chan struct{}, 1)}
 		s.queues[at] = q
 	}
 	if len(q.waiting) > 0 {
@@ -224,7 +297,7 @@ func (s *sender) batchFor(at place, size int, now time.Time) *batch {
 		}
 		s.busyQueues++
 	}
-	q.last = &batch{place: at, sender: s, created: now, done: make(chan struct{})}
+	q.last = &batch{place: at, sender: s, created: now, done: make(chan struct{}), awaited: map[int]int{}, spans: map[int]trace.Span{}}
 	q.waiting = append(q.waiting, q.last)
 	return q.last
 }
@@ -251,35 +324,32 @@ func (s *sender) writeQueue(q *batchQueue) {
 		if isOpen {
 			select {
 			case <-q.hurry:
-			case <-time.After(time.Until(b.created.Add(s.options.Linger))):
+			case <-q.ctx.Done():
+			case <-time.After(s.options.Linger - s.client.clock.since(b.created)):
 			}
 		}
-		ctx, cancel := context.WithDeadline(context.Background(), b.created.Add(s.options.DeliveryTimeout))
-		// After the deadline, the write below fails without a request.
-		hasTurn := s.requests.Acquire(ctx, 1) == nil
-		cancel()
+		hasTurn := s.requests.TryAcquire(1)
+		if !hasTurn {
+			ctx, cancel := s.client.clock.withDeadline(q.ctx, b.created.Add(s.options.DeliveryTimeout))
+			// After the deadline, the write below fails without a request.
+			hasTurn = s.requests.Acquire(ctx, 1) == nil
+			cancel()
+		}
 		s.mu.Lock()
 		q.waiting, q.writing = slices.Delete(q.waiting, 0, 1), b
 		s.leaveSticky(b.place)
 		s.mu.Unlock()
 
-		b.outcomes = make([]outcome, len(b.ends))
-		s.write(q, b, 0, len(b.ends))
+		outcomes := make([]outcome, len(b.ends))
+		s.write(q, b, outcomes, 0, len(b.ends))
 		b.encoded, b.ends = nil, nil
 		if hasTurn {
 			s.requests.Release(1)
 		}
+		s.finish(b, outcomes)
 
 		s.mu.Lock()
-		b.unseen, q.writing = map[int]bool{}, nil
-		for at, one := range b.outcomes {
-			if one.err != nil {
-				b.unseen[at] = true
-			}
-		}
-		if len(b.unseen) > 0 && len(s.failed) < maxFailedBatches {
-			s.failed = append(s.failed, b)
-		}
+		q.writing = nil
 		if isEmpty = len(q.waiting) == 0; isEmpty {
 			q.last = nil
 			s.busyQueues--
@@ -287,31 +357,67 @@ func (s *sender) writeQueue(q *batchQueue) {
 		}
 		close(b.done)
 		s.mu.Unlock()
-		s.room.Release(int64(b.size))
 	}
+}
+
+// finish gives a batch its outcomes, and reports them.
+func (s *sender) finish(b *batch, outcomes []outcome) {
+	s.room.Release(int64(b.size))
+	var failure *Error
+	unawaited := 0
+	s.mu.Lock()
+	b.outcomes, b.unseen = outcomes, map[int]bool{}
+	for at, one := range outcomes {
+		if one.err != nil {
+			if b.unseen[at] = true; b.awaited[at] == 0 {
+				unawaited, failure = unawaited+1, one.err
+			}
+		}
+	}
+	if len(b.unseen) > 0 && len(s.failed) < maxFailedBatches {
+		s.failed = append(s.failed, b)
+	}
+	s.mu.Unlock()
+	if unawaited > 0 && s.transactionalID == "" {
+		s.client.failures.add(unawaited, b.topic, failure)
+	}
+	for at, span := range b.spans {
+		if outcomes[at].err == nil {
+			span.SetAttributes(Position{b.partition, outcomes[at].offset}.attributes()...)
+		}
+		endSpan(span, outcomes[at].err.orNil())
+	}
+	for _, callback := range b.callbacks {
+		callback()
+	}
+	b.spans, b.callbacks = nil, nil
 }
 
 // write writes some records of a batch. If the broker refuses one of them, it writes each half, so that the record
 // fails alone.
-func (s *sender) write(q *batchQueue, b *batch, from, to int) {
+func (s *sender) write(q *batchQueue, b *batch, outcomes []outcome, from, to int) {
 	if from == to {
 		return
 	}
-	err := s.writeOnce(q, b, from, to)
+	err := s.writeOnce(q, b, outcomes, from, to)
+	if reason, ok := context.Cause(q.ctx).(*Error); ok && err != nil {
+		err = &Error{Code: reason.Code, Message: reason.Message, MaybeWritten: err.MaybeWritten}
+	}
 	if err.is("MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION") && !err.MaybeWritten && to-from > 1 {
-		s.write(q, b, from, (from+to)/2)
-		s.write(q, b, (from+to)/2, to)
+		s.write(q, b, outcomes, from, (from+to)/2)
+		s.write(q, b, outcomes, (from+to)/2, to)
 		return
 	}
 	for at := from; at < to; at++ {
-		b.outcomes[at].err = err
+		outcomes[at].err = err
 	}
 }
 
-func (s *sender) writeOnce(q *batchQueue, b *batch, from, to int) *Error {
+func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to int) *Error {
 	deadline := b.created.Add(s.options.DeliveryTimeout)
-	if time.Now().After(deadline) {
-		return &Error{Code: "REQUEST_TIMED_OUT", Message: fmt.Sprintf("earlier records took %v", s.options.DeliveryTimeout), Retriable: true}
+	if s.client.clock.now().After(deadline) || q.ctx.Err() != nil {
+		text := s.explain(fmt.Errorf("earlier records took %v", s.options.DeliveryTimeout)).Error()
+		return &Error{Code: "REQUEST_TIMED_OUT", Message: text, Retriable: true}
 	}
 	if q.identity == nil || q.isInDoubt {
 		next, err := s.nextIdentity(q, deadline)
@@ -332,35 +438,36 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, from, to int) *Error {
 		TransactionalId: s.transactionalID,
 	}
 	var answer pb.ProduceResponse
-	err := s.client.call(s.client.ctx, time.Until(deadline), pb.ProducerService_Produce_FullMethodName, request, &answer)
+	err := s.client.call(q.ctx, -s.client.clock.since(deadline), pb.ProducerService_Produce_FullMethodName, request, &answer)
 	if err != nil && !err.is("DUPLICATE_SEQUENCE") {
 		// With these codes, the broker has forgotten the sequence, for example after a quiet week.
 		isLost := err.is("UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH")
 		q.isInDoubt = s.transactionalID == "" && (isLost || err.MaybeWritten)
 		if q.isInDoubt && !err.MaybeWritten && q.sequence > 0 {
-			return s.writeOnce(q, b, from, to)
+			return s.writeOnce(q, b, outcomes, from, to)
 		}
 		return err
 	}
 	for at := range to - from {
-		b.outcomes[from+at].offset = -1
+		outcomes[from+at].offset = -1
 		if at < len(answer.Positions) {
-			b.outcomes[from+at].offset = answer.Positions[at].Offset
+			outcomes[from+at].offset = answer.Positions[at].Offset
 		}
 	}
 	q.sequence = (q.sequence + int32(to-from)) & 0x7fffffff
+	s.cause.Store(nil)
 	return nil
 }
 
 // nextIdentity begins a partition with the producer's identity. Later, a higher epoch makes the broker refuse late requests.
 func (s *sender) nextIdentity(q *batchQueue, deadline time.Time) (next *identity, err *Error) {
 	if q.identity != nil {
-		return s.initProducer(s.client.ctx, time.Until(deadline), q.identity, nil)
+		return s.initProducer(q.ctx, -s.client.clock.since(deadline), q.identity, nil)
 	}
 	s.identityMu.Lock()
 	defer s.identityMu.Unlock()
 	if s.identity == nil {
-		s.identity, err = s.initProducer(s.client.ctx, time.Until(deadline), nil, nil)
+		s.identity, err = s.initProducer(q.ctx, -s.client.clock.since(deadline), nil, nil)
 	}
 	return s.identity, err
 }
@@ -385,6 +492,8 @@ func (s *sender) beginTransaction(next *identity) {
 	defer s.mu.Unlock()
 	s.identity, s.failed = next, nil
 	clear(s.queues)
+	s.stopWriting(nil)
+	s.allowWriting()
 }
 
 // forgetFailure notes that the application knows a failure. In a transaction it must still prevent the commit.
@@ -430,7 +539,7 @@ func (s *sender) flush(ctx context.Context) error {
 		select {
 		case <-b.done:
 		case <-ctx.Done():
-			return ctx.Err()
+			return s.explain(ctx.Err())
 		}
 	}
 	s.mu.Lock()
@@ -442,4 +551,24 @@ func (s *sender) flush(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// giveUp lets all unfinished messages fail, and waits until they have. That needs no answer of a broker.
+func (s *sender) giveUp(reason *Error) {
+	s.mu.Lock()
+	s.stopWriting(reason)
+	s.mu.Unlock()
+	for _, b := range s.hurryAll() {
+		<-b.done
+	}
+}
+
+// close refuses further messages, and flushes. The messages that are left when the context ends fail.
+func (s *sender) close(ctx context.Context) error {
+	s.mu.Lock()
+	s.isClosed = true
+	s.mu.Unlock()
+	err := s.flush(ctx)
+	s.giveUp(&Error{Code: "CLOSED", Message: s.explain(errors.New("the producer was closed before the acknowledgement")).Error()})
+	return err
 }

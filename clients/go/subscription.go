@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -18,7 +19,9 @@ const (
 	// The broker sends a heartbeat every 3 s. A stream that is silent for this long is replaced.
 	silence = 12 * time.Second
 	// The time limit for leaving, and for a commit that will be repeated.
-	shortTimeout        = 3 * time.Second
+	shortTimeout = 3 * time.Second
+	// After a stop, a job waits so long for its dead letter or its transaction.
+	lastWait            = 5 * time.Second
 	chunkBytes          = 256 << 10
 	maxCommitPartitions = 10_000
 )
@@ -63,46 +66,126 @@ type subscription struct {
 	stream  *stream
 	failure error
 	hasLeft bool
+	// While a failed batch is handled record by record: those that the handler has got so far.
+	handedSingly []*Record
 
-	commitMu sync.Mutex
-	commits  uint64
+	// Whether several handlers run at the same time.
+	hasManyWorkers bool
+
+	// The number of offsets that the group has refused, because the member had lost their partitions.
+	refusals   atomic.Int64
+	committing turn
+	commits    uint64
 }
 
 // subscribe joins the group. The member stops when the context ends.
-func (c *Consumer) subscribe(ctx context.Context, isTransactional bool) *subscription {
+func (c *Consumer) subscribe(ctx context.Context, isTransactional, hasManyWorkers bool) *subscription {
 	s := &subscription{client: c.client, options: c.options, memberOptions: c.memberOptions(), ended: make(chan struct{})}
-	s.member = newMember(c.client.log.With("group", c.group), isTransactional)
+	s.hasManyWorkers, s.committing = hasManyWorkers, make(turn, 1)
+	s.member = newMember(c.client.log.With("group", c.group), c.options, isTransactional)
 	s.changed.L = &s.mu
 	s.running, s.stop = context.WithCancel(ctx)
 	s.receiving, s.stopReceiving = context.WithCancel(context.Background())
+	c.track(s, true)
 	received := make(chan struct{})
 	go func() {
 		defer close(received)
-		s.abandon(nil, s.receive())
+		if err := s.receive(); err != nil {
+			s.abandon(nil, err)
+		}
 	}()
 	go func() {
 		defer close(s.ended)
+		defer c.track(s, false)
 		s.abandon(nil, s.watch())
-		s.abandon(nil, s.commit(c.client.timeout).orNil())
+		s.abandon(nil, s.commit(c.client.ctx, c.client.timeout).orNil())
 		s.leave(received)
 	}()
 	return s
 }
 
-// next finishes a job and takes the next one. It returns nil after a stop.
-func (s *subscription) next(finished *job, limit int) *job {
+// next finishes a job and takes the next one with records. It runs the callbacks before that, and returns nil after a
+// stop. With a maxWait of 0 or more, the job is a batch of several partitions.
+func (s *subscription) next(ctx context.Context, j *job, limit int, maxWait time.Duration) *job {
+	for {
+		if j = s.nextJob(j, limit, maxWait); j == nil || j.notice == nil {
+			return j
+		}
+		if err := j.notice(ctx); err != nil {
+			s.abandon(j, err)
+		}
+	}
+}
+
+func (s *subscription) nextJob(finished *job, limit int, maxWait time.Duration) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if finished != nil {
-		s.member.finish(finished)
+		if s.member.finish(finished); finished.notice != nil || len(finished.others) > 0 {
+			s.changed.Broadcast()
+		}
 	}
 	for s.running.Err() == nil {
-		if j := s.member.take(limit); j != nil {
+		j := s.member.takeNotice()
+		if j == nil && maxWait < 0 {
+			j = s.member.take(limit)
+		} else if j == nil {
+			due := s.member.batchDue
+			if j = s.member.takeBatch(limit, maxWait, s.client.clock.now()); j != nil {
+				// Another worker must watch the time of the remaining records.
+				s.changed.Broadcast()
+			} else if due.IsZero() && !s.member.batchDue.IsZero() {
+				time.AfterFunc(maxWait, s.wake)
+			}
+		}
+		if j != nil {
 			return j
 		}
 		s.changed.Wait()
 	}
-	return nil
+	s.member.stop()
+	return s.member.takeNotice()
+}
+
+func (s *subscription) wake() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.changed.Broadcast()
+}
+
+// untilStop returns a context for the last waits of a job. It ends some seconds after a stop.
+func (s *subscription) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
+	return outliving(ctx, s.running, lastWait)
+}
+
+// commitByHand commits for the application. It tells whether the group has confirmed all records.
+func (s *subscription) commitByHand(ctx context.Context, records []*Record, commitsAll bool) (bool, error) {
+	if commitsAll && s.hasManyWorkers {
+		return false, &Error{Code: "INVALID_REQUEST", Message: "with a Concurrency above 1, name the records to commit"}
+	}
+	s.mu.Lock()
+	if commitsAll && s.handedSingly != nil {
+		records, commitsAll = s.handedSingly, false
+	}
+	hasAll, refusals := s.member.mark(records, commitsAll), s.refusals.Load()
+	s.mu.Unlock()
+	waiting, cancel := s.untilStop(ctx)
+	defer cancel()
+	err := s.commit(waiting, s.client.timeout)
+	if err != nil && ctx.Err() == nil && (err.Retriable || waiting.Err() != nil) {
+		s.member.log.Warn("thalweg: cannot commit; retrying", "error", err)
+		return false, nil
+	}
+	return err == nil && hasAll && refusals == s.refusals.Load(), err.orNil()
+}
+
+// handSingly notes a record of a failed batch that the handler gets alone. Nil ends the batch.
+func (s *subscription) handSingly(record *Record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.handedSingly = append(s.handedSingly, record); record == nil {
+		s.handedSingly = nil
+	}
 }
 
 // abandon stops the member, and leaves the job uncommitted. Both arguments may be nil.
@@ -114,6 +197,7 @@ func (s *subscription) abandon(j *job, failure error) {
 		s.failure = failure
 	}
 	s.member.abandon(j)
+	s.member.dropNotices()
 	s.changed.Broadcast()
 }
 
@@ -149,11 +233,12 @@ func (s *subscription) disconnect() {
 	}
 	s.stream = nil
 	s.member.disconnect()
+	s.changed.Broadcast()
 }
 
 func (s *subscription) receive() error {
 	for failures := 0; ; {
-		began := time.Now()
+		began := s.client.clock.now()
 		err := s.readStream()
 		if s.receiving.Err() != nil {
 			return nil
@@ -162,7 +247,7 @@ func (s *subscription) receive() error {
 			if !err.Retriable && !err.is(notAMember...) {
 				return err
 			}
-			if failures++; time.Since(began) > shortTimeout {
+			if failures++; s.client.clock.since(began) > shortTimeout {
 				failures = 1
 			}
 			if failures%30 == 1 {
@@ -254,13 +339,21 @@ func (s *subscription) writeStream(ctx context.Context, st *stream, call pb.Grou
 
 // watch runs until the member stops and no job runs.
 func (s *subscription) watch() error {
-	committedAt, aliveAt := time.Now(), time.Now()
+	committedAt, aliveAt := s.client.clock.now(), s.client.clock.now()
 	for {
 		time.Sleep(tick)
-		now := time.Now()
+		now := s.client.clock.now()
 		s.mu.Lock()
 		jobs := s.member.jobs()
-		isIdle, err := s.running.Err() != nil && len(jobs) == 0, s.checkJobs(jobs, now)
+		isStopping := s.running.Err() != nil
+		if isStopping {
+			s.member.stop()
+		}
+		// This also covers a batch's timer that has fired while the process was frozen.
+		if isStopping || !s.member.batchDue.IsZero() {
+			s.changed.Broadcast()
+		}
+		isIdle, err := isStopping && len(jobs) == 0 && len(s.member.notices) == 0, s.checkJobs(jobs, now)
 		needsCommit := s.member.giveBack()
 		if st := s.stream; st != nil {
 			if st.silentTicks++; time.Duration(st.silentTicks)*tick > silence {
@@ -301,7 +394,7 @@ func (s *subscription) commitRequest(epoch int32, offsets ...*pb.OffsetToCommit)
 }
 
 func (s *subscription) tryCommit() error {
-	err := s.commit(shortTimeout)
+	err := s.commit(s.client.ctx, shortTimeout)
 	if err != nil && err.Retriable {
 		s.member.log.Warn("thalweg: cannot commit; retrying", "error", err)
 		return nil
@@ -310,9 +403,11 @@ func (s *subscription) tryCommit() error {
 }
 
 // commit commits all finished records. Partitions that the member has lost cause only a warning.
-func (s *subscription) commit(timeout time.Duration) *Error {
-	s.commitMu.Lock()
-	defer s.commitMu.Unlock()
+func (s *subscription) commit(ctx context.Context, timeout time.Duration) *Error {
+	if !s.committing.take(ctx) {
+		return s.client.endedWithCause(ctx)
+	}
+	defer s.committing.release()
 	s.mu.Lock()
 	epoch, uncommitted := s.member.epoch, s.member.uncommitted()
 	s.mu.Unlock()
@@ -325,13 +420,14 @@ func (s *subscription) commit(timeout time.Duration) *Error {
 		s.commits++
 		request.CommitNumber, request.CommitLife = new(s.commits), new(uint64(1))
 		var answer pb.CommitOffsetsResponse
-		errs := []*Error{s.client.call(s.client.ctx, timeout, pb.GroupService_CommitOffsets_FullMethodName, request, &answer)}
+		errs := []*Error{s.client.call(ctx, timeout, pb.GroupService_CommitOffsets_FullMethodName, request, &answer)}
 		for _, result := range answer.Results {
 			errs = append(errs, fromField(result.Error))
 		}
 		for _, err := range errs {
 			if err.is(notAMember...) || err.is("UNKNOWN_TOPIC") {
 				s.member.log.Warn("thalweg: finished records will be read again", "error", err)
+				s.refusals.Add(1)
 			} else if err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -13,9 +14,11 @@ import (
 const (
 	// After so long without a transaction, the id may have expired.
 	renewAfter = 10 * time.Minute
-	settled    = pb.TransactionOutcome_TRANSACTION_OUTCOME_UNSPECIFIED
-	commit     = pb.TransactionOutcome_TRANSACTION_OUTCOME_COMMIT
-	abort      = pb.TransactionOutcome_TRANSACTION_OUTCOME_ABORT
+	// An abort waits only so long. The next transaction repeats it, or the cluster's timeout ends the transaction.
+	abortTimeout = 3 * time.Second
+	settled      = pb.TransactionOutcome_TRANSACTION_OUTCOME_UNSPECIFIED
+	commit       = pb.TransactionOutcome_TRANSACTION_OUTCOME_COMMIT
+	abort        = pb.TransactionOutcome_TRANSACTION_OUTCOME_ABORT
 )
 
 // TransactionOptions are the options of a [TransactionalProducer].
@@ -30,11 +33,19 @@ type TransactionOptions struct {
 type TransactionalProducer struct {
 	sender    *sender
 	timeoutMs uint32
-	mu        sync.Mutex
-	identity  *identity
-	usedAt    time.Time
+	// Guards the two fields below.
+	mu       sync.Mutex
+	open     *Transaction
+	isClosed bool
+	// Held from the beginning of a transaction until it has ended. It guards the fields below.
+	turn     turn
+	identity *identity
+	usedAt   time.Time
 	// The outcome that the last transaction must still get.
 	unsettled pb.TransactionOutcome
+	// When and why the last transaction could not begin.
+	failedAt time.Time
+	failure  *Error
 }
 
 // TransactionalProducer returns a producer of transactions. Each process needs its own id, which it keeps through
@@ -42,67 +53,148 @@ type TransactionalProducer struct {
 func (c *Client) TransactionalProducer(id string, options *TransactionOptions) *TransactionalProducer {
 	o := orZero(options)
 	timeoutMs := uint32(cmp.Or(o.TransactionTimeout, time.Minute).Milliseconds())
-	return &TransactionalProducer{sender: newSender(c, o.ProducerOptions, id), timeoutMs: timeoutMs}
+	return &TransactionalProducer{sender: newSender(c, o.ProducerOptions, id), timeoutMs: timeoutMs, turn: make(turn, 1)}
 }
 
 // Transaction is an open transaction.
 type Transaction struct {
-	mu     sync.RWMutex
-	sender *sender
+	sender   *sender
+	hasEnded atomic.Bool
+	// Each Send holds it for reading.
+	mu sync.RWMutex
+	// Whether a Send has failed after the end.
+	isIncomplete atomic.Bool
 }
 
-// Send adds a message, as [Producer.Send] does. If the broker refuses the message, the commit fails.
+// Send adds a message, as [Producer.Send] does. If the broker refuses the message, the commit fails. If Send itself
+// returns an error, the message is not part of the transaction. If that happens after fill has returned, the commit fails.
 func (t *Transaction) Send(ctx context.Context, topic string, message Message) (Delivery, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if t.sender == nil {
+	if t.hasEnded.Load() {
 		return Delivery{}, &Error{Code: "CLOSED", Message: "the transaction has ended"}
 	}
-	return t.sender.send(ctx, topic, &message)
+	delivery, err := t.sender.send(ctx, topic, &message)
+	if err != nil && t.hasEnded.Load() {
+		t.isIncomplete.Store(true)
+	}
+	return delivery, err
 }
 
 // Transact calls fill in a new transaction. It commits if fill returns nil, and otherwise aborts and returns that error.
-// It also aborts if the context ends before the commit begins.
+// It also aborts if the context ends before the commit begins. It returns at once when the context ends.
 //
 // If the commit fails with [Error.MaybeWritten], the outcome is unknown. After all other errors nothing counts.
 func (p *TransactionalProducer) Transact(ctx context.Context, fill func(*Transaction) error) error {
-	return p.transact(ctx, fill, nil)
+	return p.transact(ctx, fill, nil, func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) })
 }
 
-// transact also commits the offsets, if that function is given.
-func (p *TransactionalProducer) transact(ctx context.Context, fill func(*Transaction) error, offsets func() *pb.CommitOffsetsRequest) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.prepare(ctx); err != nil {
-		err.MaybeWritten = false
+// transact also commits the offsets, if that function is given. The beginning and the commit each get a context from waiting.
+func (p *TransactionalProducer) transact(
+	ctx context.Context, fill func(*Transaction) error, offsets func() *pb.CommitOffsetsRequest,
+	waiting func() (context.Context, context.CancelFunc),
+) error {
+	beginning, cancel := waiting()
+	defer cancel()
+	transaction, err := p.begin(beginning)
+	if err != nil {
 		return err
 	}
+	// This does nothing once the commit has begun. It also runs after a panic.
+	defer p.abort(ctx, transaction)
+	if err := fill(transaction); err != nil {
+		return err
+	}
+	committing, cancel := waiting()
+	defer cancel()
+	return p.commit(committing, transaction, offsets)
+}
+
+var errClosedProducer = Error{Code: "CLOSED", Message: "the producer or its client is closed, which aborts an open transaction"}
+
+func (p *TransactionalProducer) begin(ctx context.Context) (*Transaction, *Error) {
+	if err := p.takeTurn(ctx); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// Shutdown sets its flag before it looks for producers.
+	p.sender.client.transacting.Store(p, nil)
+	if p.isClosed || p.sender.client.isClosed.Load() {
+		p.turn.release()
+		return nil, errClosedProducer.copy()
+	}
 	p.sender.beginTransaction(p.identity)
-	p.unsettled = abort
-	defer func() {
-		if p.unsettled != abort {
+	p.open, p.unsettled = &Transaction{sender: p.sender}, abort
+	return p.open, nil
+}
+
+// takeTurn waits for earlier transactions, and gets the identity for the next one. Calls at the same time share one failure.
+func (p *TransactionalProducer) takeTurn(ctx context.Context) *Error {
+	clock := &p.sender.client.clock
+	began := clock.now()
+	if !p.turn.take(ctx) {
+		return p.sender.client.endedWithCause(ctx)
+	}
+	err := p.failure
+	if !p.failedAt.After(began) {
+		if err = p.prepare(ctx); err == nil {
+			return nil
+		}
+		if err.MaybeWritten = false; ctx.Err() == nil {
+			p.failedAt, p.failure = clock.now(), err
+		}
+	}
+	p.turn.release()
+	return err.copy()
+}
+
+// claim refuses further sends of a transaction. It tells whether the caller must call release; Close may have done that.
+func (p *TransactionalProducer) claim(t *Transaction) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.open != t {
+		return false
+	}
+	p.open = nil
+	t.hasEnded.Store(true)
+	return true
+}
+
+// awaitSends waits until no Send is under way, or the context ends.
+func (t *Transaction) awaitSends(ctx context.Context) {
+	for !t.mu.TryLock() {
+		if !sleep(ctx, time.Millisecond) {
 			return
 		}
-		if err := p.settle(context.WithoutCancel(ctx)); err != nil {
-			p.sender.client.log.Warn("thalweg: cannot abort a transaction; it ends after its timeout", "error", err)
-		}
-	}()
-	err, fillErr := p.fillAndFlush(fill)
-	if cause := cmp.Or(fillErr, ctx.Err()); cause != nil {
-		return cause
 	}
-	// A commit that is given up would leave the outcome unknown.
-	ctx = context.WithoutCancel(ctx)
+	t.mu.Unlock()
+}
+
+func (p *TransactionalProducer) commit(ctx context.Context, t *Transaction, offsets func() *pb.CommitOffsetsRequest) error {
+	if !p.claim(t) {
+		return errClosedProducer.copy()
+	}
+	defer p.release(ctx, t)
+	t.awaitSends(ctx)
+	if t.isIncomplete.Load() {
+		return &Error{Code: "TRANSACTION_ABORTED", Message: "a Send has failed after the transaction's function had returned"}
+	}
+	flushed := p.sender.flush(ctx)
+	if ctx.Err() != nil {
+		return p.sender.explain(ctx.Err())
+	}
+	err, _ := errors.AsType[*Error](flushed)
 	if err == nil && offsets != nil {
 		err = p.addOffsets(ctx, offsets())
 	}
 	if err == nil {
 		p.unsettled = commit
-		if err = p.end(ctx); err == nil {
+		if err = p.end(ctx, p.sender.options.DeliveryTimeout); err == nil {
 			return nil
 		}
 	}
-	result := *err
+	result := err.copy()
 	// With these codes, the coordinator may have forgotten an earlier attempt.
 	result.MaybeWritten = p.unsettled == commit && (err.Retriable || err.is("PRODUCER_FENCED", "UNKNOWN_TRANSACTIONAL_ID", "CLOSED"))
 	result.Retriable = err.Retriable || err.is(notAMember...) ||
@@ -110,19 +202,52 @@ func (p *TransactionalProducer) transact(ctx context.Context, fill func(*Transac
 	if !result.MaybeWritten {
 		p.unsettled = abort
 	}
-	return &result
+	return result
 }
 
-// fillAndFlush returns the failure of the messages, and the error of fill. No message is under way afterwards, also after a panic.
-func (p *TransactionalProducer) fillAndFlush(fill func(*Transaction) error) (failure *Error, _ error) {
-	transaction := &Transaction{sender: p.sender}
-	defer func() {
-		transaction.mu.Lock()
-		defer transaction.mu.Unlock()
-		transaction.sender = nil
-		errors.As(p.sender.flush(context.Background()), &failure)
+func (p *TransactionalProducer) abort(ctx context.Context, t *Transaction) {
+	if p.claim(t) {
+		p.release(ctx, t)
+	}
+}
+
+// release settles the transaction, and lets the next one begin. If the context ends, that goes on in the background.
+func (p *TransactionalProducer) release(ctx context.Context, t *Transaction) {
+	client, released := p.sender.client, make(chan struct{})
+	go func() {
+		defer close(released)
+		aborted := &Error{Code: "TRANSACTION_ABORTED", Message: "the transaction was aborted"}
+		// The first call makes room for the sends that wait, and the second one ends their messages.
+		p.sender.giveUp(aborted)
+		t.awaitSends(context.Background())
+		p.sender.giveUp(aborted)
+		if err := p.settle(client.ctx, abortTimeout); err != nil {
+			client.log.Warn("thalweg: cannot end a transaction; it ends after its timeout", "error", err)
+		}
+		client.transacting.Delete(p)
+		p.turn.release()
 	}()
-	return nil, fill(transaction)
+	select {
+	case <-released:
+	case <-ctx.Done():
+	}
+}
+
+// Close aborts an open transaction, and refuses further ones. It waits for a running commit until the context ends.
+func (p *TransactionalProducer) Close(ctx context.Context) error {
+	p.mu.Lock()
+	open := p.open
+	p.isClosed = true
+	p.mu.Unlock()
+	if open != nil {
+		p.sender.client.log.Warn("thalweg: closing aborts an open transaction", "id", p.sender.transactionalID)
+		p.abort(ctx, open)
+	}
+	if !p.turn.take(ctx) {
+		return p.sender.client.endedWithCause(ctx)
+	}
+	p.turn.release()
+	return nil
 }
 
 // prepare ends the last transaction if necessary, and gets the identity for the next one.
@@ -130,37 +255,38 @@ func (p *TransactionalProducer) prepare(ctx context.Context) *Error {
 	if p.sender.transactionalID == "" {
 		return &Error{Code: "INVALID_REQUEST", Message: "the transactional id is empty"}
 	}
-	if err := p.settle(ctx); err != nil || time.Since(p.usedAt) < renewAfter {
+	timeout := p.sender.options.DeliveryTimeout
+	if err := p.settle(ctx, timeout); err != nil || time.Since(p.usedAt) < renewAfter {
 		return err
 	}
-	return p.renew(ctx)
+	return p.renew(ctx, timeout)
 }
 
 // renew gets the next identity. The request names the current one, so it never fences a successor.
-func (p *TransactionalProducer) renew(ctx context.Context) *Error {
-	next, err := p.sender.initProducer(ctx, p.sender.options.DeliveryTimeout, p.identity, &p.timeoutMs)
+func (p *TransactionalProducer) renew(ctx context.Context, timeout time.Duration) *Error {
+	next, err := p.sender.initProducer(ctx, timeout, p.identity, &p.timeoutMs)
 	if err == nil {
 		p.identity, p.usedAt, p.unsettled = next, time.Now(), settled
 	}
 	return err
 }
 
-func (p *TransactionalProducer) settle(ctx context.Context) *Error {
+func (p *TransactionalProducer) settle(ctx context.Context, timeout time.Duration) *Error {
 	if p.unsettled == settled {
 		return nil
 	}
-	if err := p.end(ctx); err == nil || err.Retriable {
+	if err := p.end(ctx, timeout); err == nil || err.Retriable || err.is("CLOSED") {
 		return err
 	}
-	return p.renew(ctx)
+	return p.renew(ctx, timeout)
 }
 
-func (p *TransactionalProducer) end(ctx context.Context) *Error {
+func (p *TransactionalProducer) end(ctx context.Context, timeout time.Duration) *Error {
 	request := &pb.EndTransactionRequest{
 		TransactionalId: p.sender.transactionalID, ProducerId: p.identity.id, ProducerEpoch: p.identity.epoch, Outcome: p.unsettled,
 	}
 	var answer pb.EndTransactionResponse
-	err := p.sender.client.call(ctx, p.sender.options.DeliveryTimeout, pb.TransactionService_EndTransaction_FullMethodName, request, &answer)
+	err := p.sender.client.call(ctx, timeout, pb.TransactionService_EndTransaction_FullMethodName, request, &answer)
 	if err == nil {
 		p.identity, p.usedAt, p.unsettled = &identity{answer.ProducerId, answer.ProducerEpoch}, time.Now(), settled
 	}

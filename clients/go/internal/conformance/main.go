@@ -39,8 +39,18 @@ var (
 		TransactionalID                  string `json:"transactional_id"`
 		DeadLetter                       string `json:"dead_letter"`
 		TraceID                          string `json:"trace_id"`
+		Notices, Health, Spans           bool
+		TimeoutMs                        int64  `json:"timeout_ms"`
+		BatchRecords                     int    `json:"batch_records"`
+		BatchWaitMs                      int64  `json:"batch_wait_ms"`
+		CommitEvery                      int    `json:"commit_every"`
+		HangsAfter                       string `json:"hangs_after"`
+		RetryPauseMs                     int64  `json:"retry_pause_ms"`
+		SeekTo                           *int64 `json:"seek_to"`
 	}
 	client       *thalweg.Client
+	member       *thalweg.Consumer
+	sought       = map[int64]bool{}
 	errOnPurpose = errors.New("on purpose")
 )
 
@@ -126,6 +136,16 @@ func handle(ctx context.Context, record *thalweg.Record) error {
 	if bytes.HasPrefix(record.Value, []byte("fail")) {
 		return errOnPurpose
 	}
+	if bytes.HasPrefix(record.Value, []byte("reject")) {
+		return thalweg.Permanent(errOnPurpose)
+	}
+	var offset int64
+	if _, err := fmt.Sscanf(string(record.Value), "seek %d", &offset); err == nil && !sought[record.Offset] {
+		sought[record.Offset] = true
+		if err := member.SeekTo(job.Topic, record.Partition, offset); err != nil {
+			return err
+		}
+	}
 	var ms time.Duration
 	if _, err := fmt.Sscanf(string(record.Value), "sleep %d", &ms); err == nil {
 		time.Sleep(ms * time.Millisecond)
@@ -135,19 +155,38 @@ func handle(ctx context.Context, record *thalweg.Record) error {
 }
 
 func consumer() *thalweg.Consumer {
-	return client.Consumer(job.Group, []string{job.Topic}, &thalweg.ConsumerOptions{
+	options := &thalweg.ConsumerOptions{
 		StartAtLatest: job.Latest, InstanceID: job.InstanceID, CommitInterval: millis(job.CommitIntervalMs),
-		JobTimeout: millis(job.JobTimeoutMs), SessionTimeout: millis(job.SessionTimeoutMs),
-	})
+		JobTimeout: millis(job.JobTimeoutMs), SessionTimeout: millis(job.SessionTimeoutMs), ManualCommit: job.CommitEvery > 0,
+	}
+	if job.Notices {
+		options.OnAssigned, options.OnRevoked = assigned, revoked
+	}
+	member = client.Consumer(job.Group, []string{job.Topic}, options)
+	if job.Health {
+		go watchHealth()
+	}
+	return member
 }
 
 func consume(ctx context.Context) error {
-	if !job.Loop {
-		return consumer().Run(ctx, handle, &thalweg.RunOptions{Concurrency: job.Concurrency, DeadLetter: job.DeadLetter})
+	options := thalweg.RunOptions{Concurrency: job.Concurrency, DeadLetter: job.DeadLetter, RetryPause: millis(job.RetryPauseMs)}
+	if job.BatchRecords > 0 {
+		batches := &thalweg.BatchOptions{RunOptions: options, MaxRecords: job.BatchRecords, MaxWait: millis(job.BatchWaitMs)}
+		return consumer().RunBatches(ctx, handleBatch, batches)
 	}
+	if !job.Loop {
+		return consumer().Run(ctx, handle, &options)
+	}
+	var collected []*thalweg.Record
 	for record, err := range consumer().Records(ctx) {
 		if err == nil {
 			err = handle(ctx, record)
+		}
+		if collected = append(collected, record); err == nil && len(collected) == job.CommitEvery {
+			insert(collected)
+			_, err = member.Commit(context.WithoutCancel(ctx), collected...)
+			collected = nil
 		}
 		if err != nil {
 			return err
@@ -157,7 +196,7 @@ func consume(ctx context.Context) error {
 }
 
 func transform(ctx context.Context) error {
-	producer := client.TransactionalProducer(job.TransactionalID, nil)
+	producer := client.TransactionalProducer(job.TransactionalID, transactionOptions())
 	return consumer().Transform(ctx, producer, func(ctx context.Context, r *thalweg.Record, t *thalweg.Transaction) error {
 		_, err := t.Send(ctx, job.To, thalweg.Message{Value: r.Value, Partition: &r.Partition})
 		return errors.Join(err, handle(ctx, r))
@@ -240,10 +279,13 @@ func run() (err error) {
 	if err = json.Unmarshal([]byte(os.Args[1]), &job); err != nil {
 		return err
 	}
-	if client, err = thalweg.NewClient(job.Addresses, nil); err != nil {
+	if client, err = thalweg.NewClient(job.Addresses, &thalweg.ClientOptions{Timeout: millis(job.TimeoutMs)}); err != nil {
 		return err
 	}
 	defer client.Close()
+	if job.Spans {
+		exportSpans()
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if id, err := trace.TraceIDFromHex(job.TraceID); err == nil {
@@ -252,7 +294,8 @@ func run() (err error) {
 	}
 	return map[string]func(context.Context) error{
 		"produce": produce, "consume": consume, "transform": transform, "transactions": transactions, "read": read,
-		"topics": topics, "write_many": writeMany, "read_many": readMany,
+		"topics": topics, "write_many": writeMany, "read_many": readMany, "limits": limits, "closed_transaction": closedTransaction,
+		"administration": administration, "testing": useTestHelpers,
 	}[job.Job](ctx)
 }
 
