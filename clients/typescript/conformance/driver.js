@@ -2,13 +2,17 @@
 
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
-import { context, trace } from "@opentelemetry/api";
+import { context, SpanKind, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { Client } from "thalweg";
+import { Client, PermanentError } from "thalweg";
+import { makeRecord, startDev } from "thalweg/testing";
+import { AdminService } from "thalweg/v1/admin";
 
 const job = JSON.parse(process.argv[2]);
 const { topic, group } = job;
-const client = new Client(job.addresses);
+const client = new Client(job.addresses, { timeoutMs: job.timeout_ms });
+const sought = new Set();
+let consumer;
 const decode = (text) => (text === null ? null : Buffer.from(text, "base64"));
 const encode = (data) => data?.subarray(0, 1000).toString("base64") ?? null;
 const emit = (event, fields) => console.log(JSON.stringify({ event, time_ms: Date.now(), ...fields }));
@@ -30,13 +34,55 @@ async function handle(record) {
   emitRecord("began", record);
   const [word, ms] = record.text().split(" ", 2);
   if (word === "fail") throw new Error("on purpose");
+  if (word === "reject") throw new PermanentError("on purpose");
+  if (word === "seek" && !sought.has(record.offset)) {
+    sought.add(record.offset);
+    consumer.seek(topic, record.partition, Number(ms));
+  }
   if (word === "sleep") await setTimeout(Number(ms));
   emitRecord("finished", record);
 }
 
+async function insert(records) {
+  emit("inserted", { size: records.length });
+  if (records.at(-1).text() === job.hangs_after) await setTimeout(3_600_000);
+}
+
+const notices = {
+  onAssigned(partitions) {
+    emit("assigned", { partitions: partitions.map((one) => one.partition) });
+    if (job.seek_to) for (const { partition } of partitions) consumer.seek(topic, partition, job.seek_to);
+  },
+  async onRevoked(partitions) {
+    emit("revoked", { partitions: partitions.map((one) => one.partition) });
+    if (job.commit_every) await consumer.commit();
+  },
+};
+
+function emitHealth() {
+  const { problem, partitions } = consumer.health();
+  emit("health", { problem, partitions: partitions.length });
+}
+
+async function exportSpans() {
+  const { BasicTracerProvider } = await import("@opentelemetry/sdk-trace-base");
+  const onEnd = (span) =>
+    emit("span", {
+      name: span.name,
+      kind: SpanKind[span.kind].toLowerCase(),
+      attributes: span.attributes,
+      id: span.spanContext().spanId,
+      parent: span.parentSpanContext?.spanId,
+      links: span.links.map((link) => link.context.spanId),
+    });
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }));
+}
+
 function join() {
-  const consumer = client.consumer(topic, {
+  consumer = client.consumer(topic, {
     group,
+    autoCommit: !job.commit_every,
+    ...(job.notices && notices),
     start: job.latest ? "latest" : "earliest",
     commitIntervalMs: job.commit_interval_ms,
     jobTimeoutMs: job.job_timeout_ms,
@@ -44,6 +90,7 @@ function join() {
     instanceId: job.instance_id,
   });
   process.once("SIGTERM", () => consumer.stop());
+  if (job.health) setInterval(emitHealth, 100).unref();
   return consumer;
 }
 
@@ -71,12 +118,28 @@ const jobs = {
   },
 
   async consume() {
-    if (!job.loop) return join().run(handle, { concurrency: job.concurrency, deadLetter: job.dead_letter });
-    for await (const record of join()) await handle(record);
+    const options = { concurrency: job.concurrency, deadLetter: job.dead_letter, retryPauseMs: job.retry_pause_ms };
+    const handleBatch = async (records) => {
+      for (const record of records) await handle(record);
+      await insert(records);
+      if (job.commit_every) await consumer.commit();
+    };
+    const sizes = { maxRecords: job.batch_records, maxWaitMs: job.batch_wait_ms };
+    if (job.batch_records) return join().runBatches(handleBatch, { ...options, ...sizes });
+    if (!job.loop) return join().run(handle, options);
+    const collected = [];
+    for await (const record of join()) {
+      await handle(record);
+      if (job.commit_every && collected.push(record) === job.commit_every) {
+        await insert(collected);
+        await consumer.commit(collected.splice(0));
+      }
+    }
   },
 
   transform() {
-    return join().transform(client.transactionalProducer(job.transactional_id), async (record, transaction) => {
+    const producer = client.transactionalProducer(job.transactional_id, { deliveryTimeoutMs: job.delivery_timeout_ms });
+    return join().transform(producer, async (record, transaction) => {
       await transaction.enqueue(job.to, { value: record.value, partition: record.partition });
       await handle(record);
     });
@@ -110,6 +173,56 @@ const jobs = {
     await client.deleteTopic(topic);
   },
 
+  async limits() {
+    const options = { deliveryTimeoutMs: job.delivery_timeout_ms };
+    const [producer, transactional] = [client.producer(topic, options), client.transactionalProducer(topic, options)];
+    await producer.send({ value: "before" });
+    emit("written");
+    await process.stdin.toArray();
+    await producer.enqueue({ value: "during" }, (error) => emit("failed", describe(error)));
+    const waits = {
+      result: (limit) => producer.send({ value: "during" }, limit),
+      flush: (limit) => producer.flush(limit),
+      transaction: (limit) => transactional.transaction((one) => one.enqueue(topic, { value: "x" }), limit),
+      close: (limit) => client.close(limit),
+    };
+    for (const [wait, call] of Object.entries(waits)) {
+      await call({ timeoutMs: 2000 }).catch((error) => emit("ended", { wait, ...describe(error) }));
+    }
+  },
+
+  closed_transaction() {
+    return client.transactionalProducer(topic, { transactionTimeoutMs: 600_000 }).transaction(async (transaction) => {
+      await transaction.send(topic, { value: "open" });
+      await client.close();
+    });
+  },
+
+  async administration() {
+    for (const target of ["earliest", 3, "latest", new Date(1000)]) {
+      await client.resetGroup(group, topic, target);
+      emit("lag", { lags: (await client.groupLag(group)).map((one) => one.lag) });
+    }
+    for (const _ of [1, 2]) await client.growTopic(topic, 3);
+    await client.configureTopic(topic, { "retention.ms": "5000000", "segment.ms": null });
+    const configs = await client.topicConfigs(topic);
+    emit("topic", {
+      partitions: (await client.describeTopic(topic)).partitions.length,
+      retention: configs["retention.ms"],
+      segment: configs["segment.ms"],
+      stub: (await client.stub(AdminService).describeTopics({ names: [topic] })).results[0].topic.name,
+    });
+  },
+
+  async testing() {
+    await handle(makeRecord({ value: "made" }));
+    const server = await startDev();
+    const own = new Client(server.address);
+    emit("server", { address: server.address, topics: (await own.listTopics()).length });
+    await own.close();
+    await server.stop();
+  },
+
   async write_many() {
     const [producer, value] = [client.producer(topic), Buffer.alloc(job.size, "x")];
     emit("began");
@@ -119,9 +232,8 @@ const jobs = {
   },
 
   async read_many() {
-    const consumer = join();
     let count = 0;
-    for await (const _ of consumer) {
+    for await (const _ of join()) {
       if (++count === 1) emit("began");
       if (count === job.records) {
         emit("finished");
@@ -133,6 +245,7 @@ const jobs = {
 
 // Tracing slows down all promises, so the benchmark runs without it.
 if (!job.records) context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+if (job.spans) await exportSpans();
 const span = { traceId: job.trace_id, spanId: "0000000000000001", traceFlags: 1 };
 try {
   const traced = job.trace_id ? trace.setSpanContext(context.active(), span) : context.active();

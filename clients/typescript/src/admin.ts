@@ -1,9 +1,15 @@
 import { randomUUID } from "node:crypto";
-import type { Connection } from "./connection.js";
-import { asThalwegError, checkNames, fromField, hasCode, ThalwegError } from "./error.js";
+import { types } from "node:util";
+import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import type { Connection, Control } from "./connection.js";
+import { asThalwegError, fromField, hasCode, ThalwegError } from "./error.js";
 import { AdminService, type DescribeTopicResult, type Topic as WireTopic } from "./gen/thalweg/v1/admin_pb.js";
 import { ClusterService } from "./gen/thalweg/v1/cluster_pb.js";
-import { sleep } from "./waiting.js";
+import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
+import { GroupService } from "./gen/thalweg/v1/group_pb.js";
+import { parse, toNumber } from "./options.js";
+import type { TopicPartition } from "./record.js";
+import { now, sleep } from "./waiting.js";
 
 /** The time between two lookups of a topic's number of partitions. */
 export const METADATA_AGE_MS = 30_000;
@@ -38,12 +44,52 @@ export interface Topic {
   configs: Record<string, string>;
 }
 
+/** How far a group has read one partition. A number that is not known is null. */
+export interface PartitionLag extends TopicPartition {
+  /** The next offset to read. */
+  committed: number | null;
+  end: number | null;
+  lag: number | null;
+}
+
+/** A place in each partition: one of its ends, an offset or a time. */
+export type Start = "earliest" | "latest" | number | Date;
+
+/** Checks a start. An offset may come as text. */
+export function parseStart(start: Start): Start {
+  const parsed = typeof start === "string" && /^\d+$/.test(start) ? Number(start) : start;
+  if (
+    parsed === "earliest" ||
+    parsed === "latest" ||
+    Number.isInteger(types.isDate(parsed) ? parsed.getTime() : parsed)
+  )
+    return parsed;
+  throw new TypeError(`a start must be "earliest", "latest", an offset or a Date, not ${start}`);
+}
+
+/** Makes a call. It waits only a moment for a topic that is unknown. */
+function call<Input extends DescMessage, Output extends DescMessage>(
+  connection: Connection,
+  method: DescMethodUnary<Input, Output>,
+  request: MessageInitShape<Input>,
+): Promise<MessageShape<Output>> {
+  const patience = now() + NEW_TOPIC_MS;
+  const onRetry = (cause: ThalwegError): void => {
+    if (cause.code === "UNKNOWN_TOPIC" && now() > patience) throw cause;
+  };
+  return connection.call(method, request, undefined, { onRetry });
+}
+
 /** Creates a topic. The request id lets the broker recognise a retry. */
 export async function createTopic(connection: Connection, name: string, options: TopicOptions): Promise<void> {
-  checkNames(options, "partitions", "replicationFactor", "configs", "existOk");
-  const { existOk, ...settings } = options;
+  const { existOk, ...settings } = parse(options, {
+    partitions: "number",
+    replicationFactor: "number",
+    configs: "any",
+    existOk: "boolean",
+  });
   try {
-    await connection.call(AdminService.method.createTopics, {
+    await call(connection, AdminService.method.createTopics, {
       topics: [{ name, requestId: randomUUID(), ...settings }],
     });
   } catch (error) {
@@ -56,7 +102,7 @@ export async function listTopics(connection: Connection): Promise<string[]> {
   const names: string[] = [];
   let pageToken = "";
   do {
-    const page = await connection.call(AdminService.method.listTopics, { pageToken });
+    const page = await call(connection, AdminService.method.listTopics, { pageToken });
     names.push(...page.topics.map((topic) => topic.name));
     pageToken = page.nextPageToken;
   } while (pageToken);
@@ -65,7 +111,7 @@ export async function listTopics(connection: Connection): Promise<string[]> {
 
 /** Describes a topic. */
 export async function describeTopic(connection: Connection, name: string): Promise<Topic> {
-  const topic = onlyTopic((await connection.call(AdminService.method.describeTopics, { names: [name] })).results);
+  const topic = onlyTopic((await call(connection, AdminService.method.describeTopics, { names: [name] })).results);
   const partitions = topic.partitions.map((one) => ({
     index: one.partition,
     leader: one.leaderId >= 0 ? one.leaderId : null,
@@ -78,19 +124,91 @@ export async function describeTopic(connection: Connection, name: string): Promi
 /** Deletes a topic. */
 export async function deleteTopic(connection: Connection, name: string): Promise<void> {
   try {
-    await connection.call(AdminService.method.deleteTopics, { names: [name] });
+    await call(connection, AdminService.method.deleteTopics, { names: [name] });
   } catch (error) {
     // An attempt without an answer may have deleted the topic.
     if (!(hasCode(error, "UNKNOWN_TOPIC") && asThalwegError(error).maybeWritten)) throw error;
   }
 }
 
-/** Returns what the broker knows about a topic. It needs no right to administer, and no controller. */
-export async function metadata(connection: Connection, name: string, deadline?: number): Promise<WireTopic> {
+/** Raises the number of partitions. */
+export async function growTopic(connection: Connection, topic: string, partitions: number): Promise<void> {
+  const totalPartitions = toNumber("partitions", partitions);
   try {
-    for (const patience = performance.now() + NEW_TOPIC_MS; ; await sleep(100)) {
-      const { topics } = await connection.call(ClusterService.method.metadata, { topics: [name] }, deadline);
-      if (!topics[0]?.error?.retriable || performance.now() > patience) return onlyTopic(topics);
+    await call(connection, AdminService.method.createPartitions, { topic, totalPartitions });
+  } catch (error) {
+    if (!hasCode(error, "INVALID_PARTITIONS")) throw error;
+    if ((await describeTopic(connection, topic)).partitions.length !== totalPartitions) throw error;
+  }
+}
+
+/** Reads all settings of a topic. */
+export async function topicConfigs(connection: Connection, topic: string): Promise<Record<string, string>> {
+  const { configs } = await call(connection, AdminService.method.describeConfigs, { topic });
+  return Object.fromEntries(configs.map(({ name, value }) => [name, value]));
+}
+
+/** Changes settings of a topic. */
+export async function configureTopic(
+  connection: Connection,
+  topic: string,
+  configs: Record<string, string | null>,
+): Promise<void> {
+  const entries = Object.entries(configs);
+  await call(connection, AdminService.method.alterConfigs, {
+    topic,
+    set: Object.fromEntries(entries.flatMap(([key, value]) => (value === null ? [] : [[key, String(value)]]))),
+    unset: entries.flatMap(([key, value]) => (value === null ? [key] : [])),
+  });
+}
+
+/** Describes the partitions of a group. */
+export async function groupLag(connection: Connection, group: string): Promise<PartitionLag[]> {
+  const [result] = (await call(connection, GroupService.method.describeGroups, { groupIds: [group] })).groups;
+  if (result?.error) throw fromField(result.error);
+  const known = (value: bigint | undefined): number | null => (value === undefined ? null : Number(value));
+  return (result?.group?.partitions ?? []).map(({ topic, partition, committedOffset, logEndOffset, lag }) => ({
+    topic,
+    partition,
+    committed: known(committedOffset),
+    end: known(logEndOffset),
+    lag: known(lag),
+  }));
+}
+
+/** Moves the committed offsets of a group. */
+export async function resetGroup(
+  connection: Connection,
+  groupId: string,
+  topic: string,
+  start: Start,
+  partitions?: readonly number[],
+): Promise<void> {
+  if (partitions?.length === 0) throw new RangeError("partitions is empty; omit it to reset all partitions");
+  const target = parseStart(start);
+  const position =
+    typeof target === "object"
+      ? { spec: OffsetSpec.TIMESTAMP, timestampMs: BigInt(target.getTime()) }
+      : { spec: target === "latest" ? OffsetSpec.LATEST : OffsetSpec.EARLIEST };
+  const { results } = await call(connection, GroupService.method.resetOffsets, {
+    groupId,
+    topics: [{ topic, partitions: partitions?.map((one) => toNumber("a partition", one)) }],
+    to: typeof target === "number" ? { case: "offset", value: BigInt(target) } : { case: "position", value: position },
+  });
+  for (const { error } of results) if (error) throw fromField(error);
+}
+
+/** Returns what the broker knows about a topic. It needs no right to administer, and no controller. */
+export async function metadata(
+  connection: Connection,
+  name: string,
+  deadline?: number,
+  control?: Control,
+): Promise<WireTopic> {
+  try {
+    for (const patience = now() + NEW_TOPIC_MS; ; await sleep(100)) {
+      const { topics } = await connection.call(ClusterService.method.metadata, { topics: [name] }, deadline, control);
+      if (!topics[0]?.error?.retriable || now() > patience) return onlyTopic(topics);
     }
   } catch (error) {
     throw Object.assign(asThalwegError(error), { maybeWritten: false });

@@ -1,17 +1,20 @@
+import type { DescService } from "@bufbuild/protobuf";
 import * as admin from "./admin.js";
 import { type ClientOptions, Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
+import { parse } from "./options.js";
 import { Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import type { ConsumerRecord } from "./record.js";
 import { type ProducerOptions, Sender } from "./sender.js";
+import { type Stub, stub } from "./stubs.js";
 import { type ConsumerOptions, Subscription } from "./subscription.js";
 import { TransactionalProducer, type TransactionOptions } from "./transaction.js";
+import { now, parseWait, type WaitOptions } from "./waiting.js";
 
 /** A connection to a cluster. It connects at its first call. */
 export class Client {
   readonly #connection: Connection;
-  readonly #producers = new Set<Producer>();
   readonly #consumers = new Set<Consumer>();
 
   /**
@@ -24,9 +27,7 @@ export class Client {
 
   /** Returns a producer for the topic. Keep it for many records. */
   producer(topic: string, options: ProducerOptions = {}): Producer {
-    const producer = new Producer(new Sender(this.#connection, options), topic, () => this.#producers.delete(producer));
-    this.#producers.add(producer);
-    return producer;
+    return new Producer(new Sender(this.#connection, options), topic);
   }
 
   /** Returns a producer of transactions. Each process needs its own id, which it keeps through restarts. */
@@ -67,10 +68,53 @@ export class Client {
     return admin.deleteTopic(this.#connection, name);
   }
 
-  /** Closes the consumers, then the producers, then the connections. Throws the first failure of their `close`. */
-  async close(): Promise<void> {
-    const results = await Promise.allSettled([...this.#consumers].map((consumer) => consumer.close()));
-    results.push(...(await Promise.allSettled([...this.#producers].map((producer) => producer.close()))));
+  /** Adds partitions until the topic has this many. Keys then go to other partitions than before. */
+  growTopic(name: string, partitions: number): Promise<void> {
+    return admin.growTopic(this.#connection, name, partitions);
+  }
+
+  /** Returns all settings of a topic, also those that have their defaults. */
+  topicConfigs(name: string): Promise<Record<string, string>> {
+    return admin.topicConfigs(this.#connection, name);
+  }
+
+  /** Changes these settings of a topic. `null` brings a default back. */
+  configureTopic(name: string, configs: Record<string, string | null>): Promise<void> {
+    return admin.configureTopic(this.#connection, name, configs);
+  }
+
+  /** Returns how far a group has read each of its partitions. */
+  groupLag(group: string): Promise<admin.PartitionLag[]> {
+    return admin.groupLag(this.#connection, group);
+  }
+
+  /** Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions. */
+  async resetGroup(
+    group: string,
+    topic: string,
+    to: admin.Start,
+    options: { partitions?: readonly number[] } = {},
+  ): Promise<void> {
+    return admin.resetGroup(this.#connection, group, topic, to, parse(options, { partitions: "any" }).partitions);
+  }
+
+  /** Returns the calls of a service, such as `AdminService` of `thalweg/v1/admin`, with this client's credentials. */
+  stub<Service extends DescService>(service: Service): Stub<Service> {
+    return stub(this.#connection, service);
+  }
+
+  /**
+   * Closes the consumers, then the producers, then the connections. Throws the first failure of their `close`. It aborts
+   * open transactions. If the options end the wait, the messages that are left fail.
+   */
+  async close(options: WaitOptions = {}): Promise<void> {
+    const { timeoutMs, signal } = parseWait(options);
+    const deadline = now() + timeoutMs;
+    const closeAll = (parts: Connection["busy"] | Set<Consumer>) =>
+      Promise.allSettled([...parts].map((part) => part.close({ timeoutMs: deadline - now(), signal })));
+    const results = await closeAll(this.#consumers);
+    this.#connection.isClosing = true;
+    results.push(...(await closeAll(this.#connection.busy)));
     this.#connection.close();
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }

@@ -4,6 +4,7 @@ import { readFile } from "node:fs/promises";
 import {
   create,
   type DescMessage,
+  type DescMethod,
   type DescMethodUnary,
   fromBinary,
   type MessageInitShape,
@@ -11,22 +12,16 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
-import { asThalwegError, checkNames, fromStatus, ThalwegError } from "./error.js";
-import { SubscribeRequestSchema, type SubscribeResponse, SubscribeResponseSchema } from "./gen/thalweg/v1/group_pb.js";
-import { backoff, sleep } from "./waiting.js";
+import { type Link, openLink, type Pems } from "./channel.js";
+import { asThalwegError, copyOf, fromStatus, ThalwegError } from "./error.js";
+import { FailureLog } from "./failure-log.js";
+import type { SubscribeRequestSchema } from "./gen/thalweg/v1/group_pb.js";
+import { parse } from "./options.js";
+import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "./waiting.js";
 
 const ATTEMPT_TIMEOUT_MS = 20_000;
 /** A call that has failed for this long logs a warning. */
 const WARN_AFTER_MS = 3_000;
-const CHANNEL_OPTIONS: grpc.ChannelOptions = {
-  "grpc.max_receive_message_length": 256 << 20,
-  "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 10_000,
-  "grpc.initial_reconnect_backoff_ms": 100,
-  "grpc.max_reconnect_backoff_ms": 1_000,
-  "grpc.enable_retries": 0,
-  "grpc-node.flow_control_window": 4 << 20,
-};
 
 /** Gets warnings, and the changes of a consumer's partitions. `console` and most logging libraries fit. */
 export interface Logger {
@@ -57,43 +52,62 @@ export interface ClientOptions {
 /** A message to send on a Subscribe stream. */
 export type Command = NonNullable<MessageInitShape<typeof SubscribeRequestSchema>["command"]>;
 
-/** A Subscribe call. */
-export type SubscribeStream = grpc.ClientDuplexStream<Command, SubscribeResponse>;
+/** A call with streams. */
+export type Stream<Input extends DescMessage, Output extends DescMessage> = grpc.ClientDuplexStream<
+  MessageInitShape<Input>,
+  MessageShape<Output>
+>;
+
+/** Controls the retries of a call. */
+export interface Control {
+  /** Ends the call with CLOSED. */
+  signal?: AbortSignal;
+  /** Gets each failure that may pass, and may throw it. */
+  onRetry?: (cause: ThalwegError) => void;
+}
 
 /** Sends all calls to one address, and moves to the next address when that one fails. */
 export class Connection {
   readonly timeoutMs: number;
   readonly log: Logger;
+  readonly failures: FailureLog;
+  /** What the client must close. A producer is here only while it has records, a failure or an open transaction. */
+  readonly busy = new Set<{ close(options: WaitOptions): Promise<void> }>();
+  /** The newest failure of any call. */
+  lastFailure: ThalwegError | undefined;
   readonly #addresses: string[];
-  readonly #credentials: grpc.ChannelCredentials;
+  readonly #pems: Pems | undefined;
   readonly #token: (() => string | Promise<string>) | undefined;
-  readonly #channels = new Map<string, grpc.Client>();
   readonly #closed = new AbortController();
-  #current = 0;
+  #current: Link | undefined;
+  #stopClock: (() => void) | undefined;
 
-  constructor(addresses: string | readonly string[], options: ClientOptions) {
-    checkNames(options, "tls", "tlsCaFile", "tlsCertFile", "tlsKeyFile", "token", "tokenFile", "timeoutMs", "logger");
+  constructor(addresses: string | readonly string[], given: ClientOptions) {
     if (typeof addresses !== "string" && !Array.isArray(addresses)) {
       throw new TypeError("the first argument has the addresses, or is undefined; the options come second");
     }
+    const files = { tlsCaFile: "any", tlsCertFile: "any", tlsKeyFile: "any", tokenFile: "any" } as const;
+    const options = parse(given, { tls: "boolean", ...files, token: "any", timeoutMs: "number", logger: "any" });
     this.#addresses = (typeof addresses === "string" ? addresses.split(",") : addresses).map((one) => one.trim());
     if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);
     }
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.log = options.logger ?? { warn: (text) => console.warn(`thalweg: ${text}`) };
-    this.#credentials = credentials(options);
+    this.failures = new FailureLog(this.log);
+    this.#pems = readPems(options);
     this.#token = tokenSource(options);
     setMaxListeners(0, this.#closed.signal);
   }
 
-  #channel(): [address: string, channel: grpc.Client] {
+  /** Whether the client refuses new records and transactions. */
+  isClosing = false;
+
+  #link(): Link {
     if (this.#closed.signal.aborted) throw new ThalwegError("CLOSED", "the client is closed");
-    const address = this.#addresses[this.#current] as string;
-    const channel =
-      this.#channels.get(address) ?? new grpc.Client(`dns:${address}`, this.#credentials, CHANNEL_OPTIONS);
-    this.#channels.set(address, channel);
-    return [address, channel];
+    this.#stopClock ??= useClock();
+    this.#current ??= openLink(this.#addresses[0] as string, this.#pems);
+    return this.#current;
   }
 
   async #metadata(): Promise<grpc.Metadata> {
@@ -111,72 +125,121 @@ export class Connection {
   }
 
   /** Converts the status. Moves to the next address if the fault may be one of this address. */
-  failed(address: string, status: grpc.ServiceError): ThalwegError {
-    const error = fromStatus(status, address);
-    if (["CONNECTION_FAILED", "SHUTTING_DOWN"].includes(error.code) && this.#addresses[this.#current] === address) {
-      this.#current = (this.#current + 1) % this.#addresses.length;
+  failed(link: Link, status: grpc.ServiceError): ThalwegError {
+    const error = fromStatus(status, link.name);
+    this.lastFailure = copyOf(error);
+    if (["CONNECTION_FAILED", "SHUTTING_DOWN"].includes(error.code) && this.#current === link) {
+      // A new channel looks the name up again. The running calls of the old one go on.
+      link.channel.close();
+      this.#current = undefined;
+      this.#addresses.push(this.#addresses.shift() as string);
     }
     return error;
   }
 
-  /** Makes a unary call, and retries it until the deadline of `performance.now`. The request must be safe to repeat. */
+  /** Makes a unary call, and retries it until the deadline. The request must be safe to repeat. */
   async call<Input extends DescMessage, Output extends DescMessage>(
     method: DescMethodUnary<Input, Output>,
     request: MessageInitShape<Input>,
-    deadline: number = performance.now() + this.timeoutMs,
+    deadline: number = now() + this.timeoutMs,
+    { signal, onRetry }: Control = {},
   ): Promise<MessageShape<Output>> {
-    const path = `/${method.parent.typeName}/${method.name}`;
     const payload = serialize(method.input, request);
-    let warnAt = performance.now() + WARN_AFTER_MS;
-    let maybeWritten = false;
+    let warnAt = now() + WARN_AFTER_MS;
+    let cause: ThalwegError | undefined;
     for (let failures = 1; ; failures++) {
       try {
-        return fromBinary(method.output, await this.#attempt(path, payload, deadline));
+        const limit = Math.min(deadline, now() + ATTEMPT_TIMEOUT_MS);
+        return fromBinary(method.output, await this.#attempt(method, payload, limit, signal));
       } catch (thrown) {
         const error = asThalwegError(thrown);
-        maybeWritten = error.maybeWritten ||= maybeWritten;
+        const maybeWritten = error.maybeWritten || (cause?.maybeWritten ?? false);
+        // An attempt that only ran out of time tells less than the one before.
+        cause = cause && error.retriable && now() >= deadline - 10 ? cause : error;
+        cause.maybeWritten = maybeWritten;
+        if (cause.retriable) onRetry?.(cause);
         const pause = backoff(failures);
-        if (!error.retriable || performance.now() + pause >= deadline) throw error;
-        if (performance.now() > warnAt) {
+        if (!cause.retriable || now() + pause >= deadline) throw cause;
+        if (now() > warnAt) {
           warnAt = Number.POSITIVE_INFINITY;
-          this.log.warn(`${method.name} fails; retrying: ${error.message}`);
+          this.log.warn(`${method.name} fails; retrying: ${cause.message}`);
         }
-        await sleep(pause, this.#closed.signal);
+        await sleep(pause, this.#closed.signal, signal);
       }
     }
   }
 
-  async #attempt(path: string, payload: Buffer, deadline: number): Promise<Buffer> {
-    const metadata = await this.#metadata();
-    const [address, channel] = this.#channel();
-    const options = { deadline: Date.now() + Math.min(deadline - performance.now(), ATTEMPT_TIMEOUT_MS) };
+  /** Makes a unary call without retries. */
+  async callOnce(method: DescMethod, request: MessageInitShape<DescMessage>, deadline: number): Promise<unknown> {
+    return fromBinary(method.output, await this.#attempt(method, serialize(method.input, request), deadline));
+  }
+
+  async #attempt(method: Named, payload: Buffer, deadline: number, signal?: AbortSignal): Promise<Buffer> {
+    const slow = () =>
+      new ThalwegError("UNAUTHENTICATED", "the token's function has not returned", { retriable: true });
+    const metadata = await (this.#token
+      ? within(this.#metadata(), { timeoutMs: deadline - now() }, slow)
+      : new grpc.Metadata());
+    if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
+    const link = this.#link();
+    const options = { deadline: Date.now() + deadline - now() };
     const unchanged = (bytes: Buffer): Buffer => bytes;
     return new Promise((resolve, reject) => {
-      channel.makeUnaryRequest(path, unchanged, unchanged, payload, metadata, options, (status, answer) => {
-        if (status) reject(this.failed(address, status));
-        else resolve(answer as Buffer);
+      let isCancelled = false;
+      const call = link.channel.makeUnaryRequest(
+        path(method),
+        unchanged,
+        unchanged,
+        payload,
+        metadata,
+        options,
+        (status, answer) => {
+          forget();
+          if (!status) resolve(answer as Buffer);
+          else if (isCancelled) reject(new ThalwegError("CLOSED", "the call was cancelled", { maybeWritten: true }));
+          else reject(this.failed(link, status));
+        },
+      );
+      const forget = after(Number.POSITIVE_INFINITY, [signal, this.#closed.signal], () => {
+        isCancelled = true;
+        call.cancel();
       });
     });
   }
 
-  /** Opens a Subscribe stream. */
-  async subscribe(): Promise<[address: string, stream: SubscribeStream]> {
+  /** Opens a call with streams. */
+  async stream<Input extends DescMessage, Output extends DescMessage>(
+    method: Named & { input: Input; output: Output },
+  ): Promise<[Link, Stream<Input, Output>]> {
     const metadata = await this.#metadata();
-    const [address, channel] = this.#channel();
-    const stream = channel.makeBidiStreamRequest(
-      "/thalweg.v1.GroupService/Subscribe",
-      (command: Command) => serialize(SubscribeRequestSchema, { command }),
-      (bytes) => fromBinary(SubscribeResponseSchema, bytes),
+    const link = this.#link();
+    const stream = link.channel.makeBidiStreamRequest(
+      path(method),
+      (request: MessageInitShape<Input>) => serialize(method.input, request),
+      (bytes) => fromBinary(method.output, bytes),
       metadata,
     );
-    return [address, stream];
+    stream.on(
+      "status",
+      after(Number.POSITIVE_INFINITY, [this.#closed.signal], () => stream.cancel()),
+    );
+    return [link, stream];
   }
 
-  /** Closes the connections. Later calls fail. */
+  /** Closes the connections, and ends the running calls. Later calls fail. */
   close(): void {
+    if (this.#closed.signal.aborted) return;
     this.#closed.abort();
-    for (const channel of this.#channels.values()) channel.close();
+    this.#current?.channel.close();
+    this.#stopClock?.();
+    this.failures.flush();
   }
+}
+
+type Named = Pick<DescMethod, "name" | "parent">;
+
+function path(method: Named): string {
+  return `/${method.parent.typeName}/${method.name}`;
 }
 
 function serialize<Schema extends DescMessage>(schema: Schema, message: MessageInitShape<Schema>): Buffer {
@@ -189,7 +252,8 @@ function decodeText(bytes: Buffer): string {
   return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes);
 }
 
-function credentials(options: ClientOptions): grpc.ChannelCredentials {
+/** Returns undefined for a client without TLS. */
+function readPems(options: ClientOptions): Pems | undefined {
   const pem = (path: string | undefined): Buffer | null => {
     if (!path) return null;
     const text = decodeText(readFileSync(path));
@@ -200,15 +264,17 @@ function credentials(options: ClientOptions): grpc.ChannelCredentials {
     if (options.tlsCaFile || options.tlsCertFile || options.tlsKeyFile) {
       throw new TypeError("files for TLS have no effect with tls: false");
     }
-    return grpc.credentials.createInsecure();
+    return undefined;
   }
   const ca = pem(options.tlsCaFile ?? process.env.THALWEG_TLS_CA_FILE);
   const certificate = pem(options.tlsCertFile ?? process.env.THALWEG_TLS_CERT_FILE);
   const key = pem(options.tlsKeyFile ?? process.env.THALWEG_TLS_KEY_FILE);
   if (!certificate !== !key) throw new TypeError("a certificate needs both tlsCertFile and tlsKeyFile");
-  return ca || key || options.tls
-    ? grpc.credentials.createSsl(ca, key, certificate)
-    : grpc.credentials.createInsecure();
+  const pems: Pems = [ca, key, certificate];
+  if (!(ca || key || options.tls)) return undefined;
+  // A key that does not fit fails here, and not at the first call.
+  grpc.credentials.createSsl(...pems);
+  return pems;
 }
 
 function tokenSource({ token, tokenFile }: ClientOptions): (() => string | Promise<string>) | undefined {

@@ -1,12 +1,14 @@
-import { context } from "@opentelemetry/api";
+import { types } from "node:util";
 import type { Connection } from "./connection.js";
-import { asThalwegError, checkNames, hasCode, isRetriable, ThalwegError } from "./error.js";
+import { checkFinished, hasCode, isRetriable, ThalwegError } from "./error.js";
 import type { Job } from "./member.js";
-import type { ConsumerRecord, Data, Header } from "./record.js";
-import { Sender } from "./sender.js";
-import type { Subscription } from "./subscription.js";
+import { toNumber } from "./options.js";
+import type { ConsumerRecord } from "./record.js";
+import { type BatchOptions, handlerFailed, Run, type RunOptions } from "./run.js";
+import type { Health, Subscription } from "./subscription.js";
+import { traced } from "./tracing.js";
 import { type Transaction, TransactionalProducer } from "./transaction.js";
-import { sleep } from "./waiting.js";
+import { now, type WaitOptions, within } from "./waiting.js";
 
 /** The most records of one transaction. */
 const TRANSACTION_RECORDS = 500;
@@ -15,20 +17,10 @@ const TRANSACTION_MS = 1_000;
 /** After so many transactions in a row have timed out, the next one would too. */
 const MAX_TIMEOUTS = 3;
 
-/** Options of {@link Consumer.run}. */
-export interface RunOptions {
-  /** The most partitions that are handled at the same time. Default 1. */
-  concurrency?: number;
-  /** How often the handler is called for a record that fails. Default 3. */
-  attempts?: number;
-  /** The topic for records that have failed in all attempts. Without it the consumer stops at such a record. */
-  deadLetter?: string;
-}
-
 /**
  * Reads topics as a member of a group, and commits only finished records.
  *
- * Use it once: with `for await`, `run` or `transform`. It leaves the group when that ends.
+ * Use it once: with `for await`, `run`, `runBatches` or `transform`. It leaves the group when that ends.
  */
 export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #connection: Connection;
@@ -36,6 +28,9 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #onEnd: () => void;
   #loopJob: Job | undefined;
 
+  #isLoop = false;
+
+  /** @internal */
   constructor(connection: Connection, subscription: Subscription, onEnd: () => void) {
     this.#connection = connection;
     this.#subscription = subscription;
@@ -49,6 +44,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void> {
     const subscription = this.#subscription;
     subscription.start();
+    this.#isLoop = true;
     try {
       for (let job = await subscription.next(undefined); job; job = await subscription.next(job)) {
         this.#loopJob = job;
@@ -61,61 +57,46 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
 
   /**
    * Awaits the handler for each record until `stop`. A record is finished when the handler returns. If it throws in all
-   * attempts and there is no dead-letter topic, this fails with HANDLER_FAILED.
+   * attempts, or a `PermanentError`, and there is no dead-letter topic, this fails with HANDLER_FAILED.
    */
   async run(handler: (record: ConsumerRecord) => unknown, options: RunOptions = {}): Promise<void> {
-    checkNames(options, "concurrency", "attempts", "deadLetter");
-    const { concurrency = 1, attempts = 3, deadLetter } = options;
-    if (!(concurrency >= 1 && attempts >= 1)) throw new RangeError("concurrency and attempts must be at least 1");
     checkHandler(handler);
-    const subscription = this.#subscription;
-    if (deadLetter !== undefined && subscription.topics.includes(deadLetter)) {
-      throw new TypeError("the consumer reads its dead-letter topic, so a failed record would come back for ever");
-    }
-    const deadLetters = new Sender(this.#connection, { lingerMs: 0, bufferBytes: 64 << 20 });
-    try {
-      if (deadLetter !== undefined) await deadLetters.lookUp(deadLetter);
-    } catch (error) {
-      throw Object.assign(asThalwegError(error), {
-        message: `${asThalwegError(error).message} (the dead-letter topic)`,
-      });
-    }
-
-    /** Returns whether the record is finished. A stop ends its retries. */
-    const handle = async (record: ConsumerRecord): Promise<boolean> => {
-      for (let attempt = 1; attempt === 1 || !subscription.isStopping; attempt++) {
-        try {
-          await context.with(record.traceContext(), handler, undefined, record);
-          return true;
-        } catch (cause) {
-          const error = handlerFailed(record, cause);
-          this.#connection.log.warn(`attempt ${attempt} of ${attempts}: ${error.message}`);
-          if (attempt >= attempts) {
-            if (deadLetter === undefined) throw error;
-            await deadLetters.send(deadLetter, {
-              key: record.key,
-              value: record.value,
-              headers: withOrigin(record, cause),
-            });
-            return true;
-          }
-        }
-        await sleep(Math.min(100 * 2 ** attempt, 10_000));
-      }
-      return false;
-    };
-    subscription.start();
-    for (let worker = 0; worker < concurrency; worker++) {
-      void this.#work(1, async (job) => {
-        if (job.records[0] && !(await handle(job.records[0]))) subscription.abandon(job);
-      });
-    }
-    await subscription.ended().finally(this.#onEnd);
+    const handleOne = (records: ConsumerRecord[]): unknown => handler(records[0] as ConsumerRecord);
+    await this.#run(new Run(this.#connection, this.#subscription, handleOne, options), 1);
   }
 
-  async #work(limit: number, handle: (job: Job) => Promise<void>): Promise<void> {
+  /**
+   * Like `run`, but the handler gets a list with records of any partitions. All are finished when it returns. If the
+   * list fails in all attempts and there is a dead-letter topic, the handler gets each record in a list of its own.
+   */
+  async runBatches(handler: (records: ConsumerRecord[]) => unknown, options: BatchOptions = {}): Promise<void> {
+    checkHandler(handler);
+    const { maxRecords, maxWaitMs, ...others } = options;
+    const [limit, wait] = [toNumber("maxRecords", maxRecords ?? 500), toNumber("maxWaitMs", maxWaitMs ?? 1000)];
+    if (!(Number.isInteger(limit) && limit >= 1 && wait >= 0))
+      throw new RangeError("maxRecords must be at least 1, and maxWaitMs at least 0");
+    await this.#run(new Run(this.#connection, this.#subscription, handler, others), limit, wait);
+  }
+
+  async #run(run: Run, limit: number, maxWaitMs?: number): Promise<void> {
     const subscription = this.#subscription;
-    for (let job = await subscription.next(undefined, limit); job; job = await subscription.next(job, limit)) {
+    if (!(await run.prepare())) return this.#onEnd();
+    subscription.start();
+    for (let worker = 0; worker < run.concurrency; worker++) {
+      void this.#work(limit, maxWaitMs, async (job) => {
+        if (job.records.length > 0 && !(await run.handle(job.records))) subscription.abandon(job);
+      });
+    }
+    await subscription
+      .ended()
+      .finally(this.#onEnd)
+      .finally(() => run.close());
+  }
+
+  async #work(limit: number, maxWaitMs: number | undefined, handle: (job: Job) => Promise<void>): Promise<void> {
+    const subscription = this.#subscription;
+    const next = (finished?: Job): Promise<Job | undefined> => subscription.next(finished, limit, maxWaitMs);
+    for (let job = await next(); job; job = await next(job)) {
       try {
         await handle(job);
       } catch (error) {
@@ -139,30 +120,29 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       throw new TypeError("the first argument must come from client.transactionalProducer");
     }
     // An open transaction of an earlier process would hold back the offsets.
-    await producer.takeOver();
     const subscription = this.#subscription;
+    if (!(await subscription.prepare((signal) => producer.takeOver(signal)))) return this.#onEnd();
     subscription.start(true);
     let timeouts = 0;
-    void this.#work(TRANSACTION_RECORDS, async (job) => {
+    void this.#work(TRANSACTION_RECORDS, undefined, async (job) => {
       let handled = 0;
       const fill = async (transaction: Transaction): Promise<void> => {
-        const until = performance.now() + TRANSACTION_MS;
+        const until = now() + TRANSACTION_MS;
         for (const record of job.records) {
-          try {
-            await context.with(record.traceContext(), handler, undefined, record, transaction);
-          } catch (cause) {
-            throw handlerFailed(record, cause);
-          }
+          const handling = traced([record], subscription.group, () => handler(record, transaction));
+          checkFinished(await handling.catch((cause) => Promise.reject(handlerFailed([record], cause))));
           handled++;
-          if (performance.now() > until) return;
+          if (now() > until) return;
         }
       };
       try {
-        await producer.transactionWithOffsets(fill, () => subscription.offsetsOf(job, handled));
+        const offsets = () => subscription.offsetsOf(job, handled);
+        await subscription.untilStop((limit) => producer.transactionWithOffsets(fill, limit, offsets));
         timeouts = 0;
       } catch (error) {
         if (hasCode(error, "TRANSACTION_TIMED_OUT")) timeouts++;
-        if (!isRetriable(error) || timeouts >= MAX_TIMEOUTS) throw error;
+        const isStopped = subscription.isStopping && hasCode(error, "CLOSED");
+        if (!(isRetriable(error) || isStopped) || timeouts >= MAX_TIMEOUTS) throw error;
         this.#connection.log.warn(`a transaction has failed; continuing at the committed offsets: ${error}`);
         subscription.rewind(job);
       }
@@ -170,34 +150,46 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     await subscription.ended().finally(this.#onEnd);
   }
 
+  /**
+   * Commits these records and all before them, or else all records that the application has got. It logs and returns
+   * false if some records may be read again: because the member no longer has their partition, or because the cluster
+   * does not answer. In that case it goes on trying.
+   */
+  commit(records?: ConsumerRecord | readonly ConsumerRecord[]): Promise<boolean> {
+    return this.#subscription.commit(records && [records].flat());
+  }
+
+  /** Lets a partition of this member continue at an offset. Call it in a handler, a loop or `onAssigned`. */
+  seek(topic: string, partition: number, offset: number): void {
+    this.#subscription.seek(topic, partition, offset);
+  }
+
+  /** Returns whether the consumer is a working member of its group. */
+  health(): Health {
+    return this.#subscription.health();
+  }
+
   /** Asks the consumer to finish its current records, commit and leave. */
   stop(): void {
-    this.#subscription.abandon();
+    this.#subscription.stop();
   }
 
   /** Stops the consumer and waits until it has left. A handler must call `stop` instead. */
-  close(): Promise<void> {
-    this.#subscription.abandon(this.#loopJob);
-    return this.#subscription.ended().finally(this.#onEnd);
+  close(options: WaitOptions = {}): Promise<void> {
+    const subscription = this.#subscription;
+    // A loop that is left may never go on.
+    if (this.#isLoop) subscription.abandon(this.#loopJob);
+    subscription.stop();
+    const text = `the consumer has not left group ${subscription.group} yet`;
+    const timedOut = () =>
+      new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true, cause: this.#connection.lastFailure });
+    return within(subscription.ended().finally(this.#onEnd), options, timedOut);
   }
 }
 
-/** Refuses what cannot be called. It would count as a failure of each record. */
+/** Refuses what cannot run. It would count as a failure of each record, or as a success. */
 function checkHandler(handler: unknown): void {
   if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${typeof handler}`);
-}
-
-function handlerFailed(record: ConsumerRecord, cause: unknown): ThalwegError {
-  const text = `${record.topic}-${record.partition} at offset ${record.offset}: ${cause}`;
-  return new ThalwegError("HANDLER_FAILED", text, { cause });
-}
-
-function withOrigin(record: ConsumerRecord, cause: unknown): Header<Data>[] {
-  return [
-    ...record.headers,
-    ["thalweg-dead-letter-topic", record.topic],
-    ["thalweg-dead-letter-partition", String(record.partition)],
-    ["thalweg-dead-letter-offset", String(record.offset)],
-    ["thalweg-dead-letter-error", String(cause).slice(0, 1000)],
-  ];
+  if (types.isGeneratorFunction(handler))
+    throw new TypeError("the handler has `yield`, so calling it runs none of its code");
 }

@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import { type ServiceError, status } from "@grpc/grpc-js";
 import { ErrorCode, type Error as ErrorField } from "./gen/thalweg/v1/common_pb.js";
 
@@ -6,7 +7,7 @@ export class ThalwegError extends Error {
   override readonly name = "ThalwegError";
   /**
    * A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
-   * HANDLER_FAILED, JOB_TIMED_OUT and CLOSED.
+   * HANDLER_FAILED, JOB_TIMED_OUT, WAIT_TIMED_OUT and CLOSED.
    */
   readonly code: string;
   /** Whether the same operation may succeed later. The client has already retried until its time limit. */
@@ -20,6 +21,23 @@ export class ThalwegError extends Error {
     this.retriable = more.retriable ?? false;
     this.maybeWritten = more.maybeWritten ?? false;
   }
+}
+
+/** Throw it in a handler if further attempts cannot succeed, for example because the record is malformed. */
+export class PermanentError extends Error {
+  override readonly name: string = "PermanentError";
+  /** @internal A program can have two copies of this class: one from `import`, and one from `require`. */
+  readonly isPermanentForThalweg = true;
+}
+
+/** Returns an equal error that the caller may change. */
+export function copyOf(error: ThalwegError): ThalwegError {
+  const { code, retriable, maybeWritten, cause } = error;
+  return new ThalwegError(code, error.message.slice(code.length + 2), {
+    retriable,
+    maybeWritten,
+    ...(cause ? { cause } : {}),
+  });
 }
 
 /** The codes of a member that has lost its place in the group, or a partition. */
@@ -57,11 +75,8 @@ export function fromField(error: ErrorField): ThalwegError {
   return new ThalwegError(ErrorCode[error.code] ?? String(error.code), error.message, { retriable: error.retriable });
 }
 
-/** Refuses misspelled options, which only the compiler of TypeScript would notice. */
-export function checkNames<T extends object>(options: T, ...known: (keyof T & string)[]): void {
-  for (const name in options) {
-    if (!(known as string[]).includes(name)) {
-      throw new TypeError(`unknown option "${name}"; the options are: ${known.join(", ")}`);
-    }
-  }
+/** Refuses the result of a function with `yield`, none of whose code has run. Its record would be committed. */
+export function checkFinished(result: unknown): void {
+  if (types.isGeneratorObject(result))
+    throw new TypeError("the handler has `yield`, so calling it runs none of its code");
 }

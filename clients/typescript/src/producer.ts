@@ -1,35 +1,48 @@
+import { ThalwegError } from "./error.js";
 import type { Message, Position } from "./record.js";
 import type { Sender } from "./sender.js";
+import type { WaitOptions } from "./waiting.js";
+
+/** Gets the failure of a message, or null and its position. */
+export type DeliveryCallback = (error: ThalwegError | null, position?: Position) => void;
 
 /** Writes records to one topic, each once. Within a partition they keep the order of the calls. */
 export class Producer {
   readonly #sender: Sender;
   readonly #topic: string;
-  readonly #onClose: () => void;
 
-  constructor(sender: Sender, topic: string, onClose: () => void) {
+  /** @internal */
+  constructor(sender: Sender, topic: string) {
     this.#sender = sender;
     this.#topic = topic;
-    this.#onClose = onClose;
   }
 
-  /** Writes a message, and waits for the acknowledgement. Calls at the same time share batches. */
-  send(message: Message): Promise<Position> {
-    return this.#sender.send(this.#topic, message);
+  /**
+   * Writes a message, and waits for the acknowledgement. Calls at the same time share batches. If the options end the
+   * wait, the message may still be written.
+   */
+  send(message: Message, options?: WaitOptions): Promise<Position> {
+    return this.#sender.send(this.#topic, message, options);
   }
 
-  /** Copies a message into the buffer, and waits only for room. This is the fast way to write many. */
-  async enqueue(message: Message): Promise<void> {
-    return this.#sender.enqueue(this.#topic, message);
+  /**
+   * Copies a message into the buffer, and waits only for room. This is the fast way to write many. The callback gets
+   * the outcome. Without one, a failure is logged, and `flush` throws it.
+   */
+  async enqueue(message: Message, callback?: DeliveryCallback): Promise<void> {
+    if (typeof callback !== "function") return this.#sender.enqueue(this.#topic, message);
+    const report = (outcome: Position | ThalwegError): void =>
+      queueMicrotask(() => (outcome instanceof ThalwegError ? callback(outcome) : callback(null, outcome)));
+    return this.#sender.enqueue(this.#topic, message, { report });
   }
 
   /** Waits for all earlier messages. Throws the first failure of an enqueued message since the last flush. */
-  flush(): Promise<void> {
-    return this.#sender.flush();
+  flush(options?: WaitOptions): Promise<void> {
+    return this.#sender.flush(options);
   }
 
-  /** Flushes, and refuses further messages. */
-  close(): Promise<void> {
-    return this.#sender.close().finally(this.#onClose);
+  /** Flushes, and refuses further messages. If the options end the wait, the messages that are left fail. */
+  close(options?: WaitOptions): Promise<void> {
+    return this.#sender.close(options);
   }
 }

@@ -1,7 +1,7 @@
 import { create } from "@bufbuild/protobuf";
-import { METADATA_AGE_MS, metadata } from "./admin.js";
+import { METADATA_AGE_MS, metadata, parseStart } from "./admin.js";
 import type { Connection } from "./connection.js";
-import { asThalwegError, checkNames, fromField, ThalwegError } from "./error.js";
+import { asThalwegError, fromField, ThalwegError } from "./error.js";
 import {
   ConsumerService,
   type FetchPartition,
@@ -9,8 +9,9 @@ import {
   OffsetSpec,
 } from "./gen/thalweg/v1/consumer_pb.js";
 import { skipped } from "./member.js";
+import { parse, toNumber } from "./options.js";
 import { type ConsumerRecord, decode, isolation } from "./record.js";
-import { sleep } from "./waiting.js";
+import { now, sleep } from "./waiting.js";
 
 const RETRY_PAUSE_MS = 200;
 
@@ -37,17 +38,30 @@ export class Reader {
   #topicId: Uint8Array = new Uint8Array();
   #ends = new Map<number, bigint>();
   #failingSince = new Map<number, number>();
-  #lookedUpAt = performance.now();
+  #lookedUpAt = now();
 
   constructor(connection: Connection, topic: string, options: ReadOptions) {
-    checkNames(options, "start", "partitions", "untilEnd", "readUncommitted", "signal");
     this.#connection = connection;
     this.#topic = topic;
-    this.#options = options;
+    this.#options = parse(options, {
+      start: "any",
+      partitions: "any",
+      untilEnd: "boolean",
+      readUncommitted: "boolean",
+      signal: "any",
+    });
   }
 
   /** Yields the records. */
   async *records(): AsyncGenerator<ConsumerRecord, void> {
+    try {
+      yield* this.#read();
+    } catch (error) {
+      if (!this.#options.signal?.aborted) throw error;
+    }
+  }
+
+  async *#read(): AsyncGenerator<ConsumerRecord, void> {
     const { signal } = this.#options;
     await this.#begin();
     while (!signal?.aborted) {
@@ -66,18 +80,14 @@ export class Reader {
   }
 
   async #begin(): Promise<void> {
-    const known = await metadata(this.#connection, this.#topic);
-    const { start = "earliest", partitions = known.partitions.map((one) => one.partition), untilEnd } = this.#options;
-    if (
-      start !== "earliest" &&
-      start !== "latest" &&
-      !Number.isInteger(start instanceof Date ? start.getTime() : start)
-    ) {
-      throw new TypeError(`start must be "earliest", "latest", an offset or a Date, not ${start}`);
-    }
+    const known = await metadata(this.#connection, this.#topic, undefined, this.#options);
+    const [start, { untilEnd }] = [parseStart(this.#options.start ?? "earliest"), this.#options];
+    const partitions =
+      this.#options.partitions?.map((one) => toNumber("a partition", one)) ??
+      known.partitions.map((one) => one.partition);
     this.#topicId = Buffer.from(known.topicId, "hex");
     this.#ends = await this.#offsets(partitions, OffsetSpec.LATEST);
-    const firsts = await (start instanceof Date
+    const firsts = await (typeof start === "object"
       ? this.#offsets(partitions, OffsetSpec.TIMESTAMP, BigInt(start.getTime()))
       : this.#offsets(partitions, OffsetSpec.EARLIEST));
     for (const [partition, end] of this.#ends) {
@@ -104,22 +114,29 @@ export class Reader {
       timestampMs,
     }));
     const request = { partitions, isolationLevel: isolation(this.#options.readUncommitted) };
-    for (const deadline = performance.now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
-      const { results } = await this.#connection.call(ConsumerService.method.listOffsets, request);
+    for (const deadline = now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
+      const { results } = await this.#connection.call(
+        ConsumerService.method.listOffsets,
+        request,
+        undefined,
+        this.#options,
+      );
       const error = results.find((result) => result.error)?.error;
       if (!error) return new Map(results.map((result) => [result.partition, result.offset]));
-      if (!error.retriable || performance.now() > deadline) throw fromField(error);
+      if (!error.retriable || now() > deadline) throw fromField(error);
     }
   }
 
   /** Returns the next records, or none after a second. */
   async #poll(partitions: FetchPartition[]): Promise<ConsumerRecord[]> {
     const request = { partitions, maxWaitMs: 1000, isolationLevel: isolation(this.#options.readUncommitted) };
-    const answer = await this.#connection.call(ConsumerService.method.fetch, request).catch((thrown) => {
-      const error = asThalwegError(thrown);
-      if (!partitions[0] || partitions.length > 1 || error.retriable) throw error;
-      return this.#recover(partitions[0], error);
-    });
+    const answer = await this.#connection
+      .call(ConsumerService.method.fetch, request, undefined, this.#options)
+      .catch((thrown) => {
+        const error = asThalwegError(thrown);
+        if (!partitions[0] || partitions.length > 1 || error.retriable) throw error;
+        return this.#recover(partitions[0], error);
+      });
     const answered = answer?.partitions ?? [];
     for (const data of answered) {
       const position = this.#positions.get(data.partition) as FetchPartition;
@@ -151,16 +168,15 @@ export class Reader {
         return;
       }
     }
-    const since = this.#failingSince.get(partition) ?? performance.now();
+    const since = this.#failingSince.get(partition) ?? now();
     this.#failingSince.set(partition, since);
-    if (!error.retriable || performance.now() - since > this.#connection.timeoutMs) throw error;
+    if (!error.retriable || now() - since > this.#connection.timeoutMs) throw error;
   }
 
   async #addNewPartitions(): Promise<void> {
-    if (this.#options.partitions || this.#options.untilEnd || performance.now() - this.#lookedUpAt < METADATA_AGE_MS)
-      return;
-    this.#lookedUpAt = performance.now();
-    const count = (await metadata(this.#connection, this.#topic)).partitions.length;
+    if (this.#options.partitions || this.#options.untilEnd || now() - this.#lookedUpAt < METADATA_AGE_MS) return;
+    this.#lookedUpAt = now();
+    const count = (await metadata(this.#connection, this.#topic, undefined, this.#options)).partitions.length;
     while (this.#positions.size < count) this.#add(this.#positions.size, 0n);
   }
 }

@@ -1,7 +1,8 @@
-import { type Context, context, createTraceState, isSpanContextValid, trace } from "@opentelemetry/api";
-import { checkNames } from "./error.js";
+import { types } from "node:util";
+import { type Context, context, createTraceState, isSpanContextValid, type Span, trace } from "@opentelemetry/api";
 import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import type { PartitionData } from "./gen/thalweg/v1/consumer_pb.js";
+import { checkNames } from "./options.js";
 
 /** A key or a value to write. Text is encoded as UTF-8. `null` differs from an empty value. */
 export type Data = Uint8Array | string | null;
@@ -26,6 +27,12 @@ export interface Message {
 export interface Position {
   partition: number;
   offset: number;
+}
+
+/** A partition of a topic. */
+export interface TopicPartition {
+  topic: string;
+  partition: number;
 }
 
 /** A record that was read. */
@@ -65,14 +72,14 @@ export class ConsumerRecord {
   }
 
   /** Returns the OpenTelemetry context in which the record was sent. Handlers already run in it. */
-  traceContext(): Context {
+  traceContext(base: Context = context.active()): Context {
     const parent = this.header("traceparent")?.toString();
     const [, traceId, spanId, flags] =
       parent?.match(/^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/) ?? [];
-    if (!traceId || !spanId || !flags) return context.active();
+    if (!traceId || !spanId || !flags) return base;
     const traceState = createTraceState(this.header("tracestate")?.toString());
     const span = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
-    return trace.setSpanContext(context.active(), span);
+    return trace.setSpanContext(base, span);
   }
 }
 
@@ -86,13 +93,13 @@ export function decode({ topic, partition, data }: PartitionData): ConsumerRecor
   return data.case === "records" ? data.value.records.map((one) => new ConsumerRecord(topic, partition, one)) : [];
 }
 
-/** Copies a message, so that the caller may reuse its buffers. Adds the current trace context unless it has one. */
-export function encode(message: Message): WireRecord {
+/** Copies a message, so that the caller may reuse its buffers. Adds a trace context unless it has one. */
+export function encode(message: Message, own?: Span): WireRecord {
   if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
   checkNames(message, "value", "key", "headers", "partition", "timestampMs");
   const given = message.headers ?? [];
   const headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
-  const span = trace.getSpanContext(context.active());
+  const span = own?.spanContext() ?? trace.getSpanContext(context.active());
   if (span && isSpanContextValid(span) && !headers.some(([name]) => name === "traceparent")) {
     headers.push(["traceparent", `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`]);
     const state = span.traceState?.serialize();
@@ -111,7 +118,7 @@ export function encode(message: Message): WireRecord {
 
 function copy(data: Data | undefined): Buffer | undefined {
   if (data === null || data === undefined) return undefined;
-  if (typeof data === "string" || data instanceof Uint8Array) return Buffer.from(data);
+  if (typeof data === "string" || types.isUint8Array(data)) return Buffer.from(data);
   throw new TypeError(
     `keys, values and headers must be strings, bytes or null, not ${typeof data}; use JSON.stringify`,
   );

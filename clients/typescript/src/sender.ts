@@ -1,11 +1,15 @@
+import { setMaxListeners } from "node:events";
+import type { Span } from "@opentelemetry/api";
 import { METADATA_AGE_MS, metadata } from "./admin.js";
-import type { Connection } from "./connection.js";
-import { asThalwegError, checkNames, hasCode, ThalwegError } from "./error.js";
+import type { Connection, Control } from "./connection.js";
+import { asThalwegError, copyOf, hasCode, ThalwegError } from "./error.js";
 import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import { ProducerService } from "./gen/thalweg/v1/producer_pb.js";
+import { parse, toNumber } from "./options.js";
 import { partitionForKey } from "./partitioner.js";
 import { dataBytes, encode, type Message, type Position } from "./record.js";
-import { Notifier, turnOfEventLoop } from "./waiting.js";
+import { endSend, startSend } from "./tracing.js";
+import { Notifier, now, turnOfEventLoop, type WaitOptions, within } from "./waiting.js";
 
 /** A batch stays below the 1 MiB that nginx allows for a request by default. */
 const BATCH_BYTES = 512 << 10;
@@ -38,10 +42,10 @@ export interface Identity {
 type Outcomes = (number | ThalwegError)[];
 
 class Batch {
-  readonly created = performance.now();
+  readonly created = now();
   readonly records: WireRecord[] = [];
-  /** The indexes of the records whose caller waits for the outcome. `flush` reports the failures of the others. */
-  readonly awaited = new Set<number>();
+  /** The records with a span, or whose caller waits for the outcome, by their index. */
+  readonly watched = new Map<number, Entry>();
   size = 0;
   isHurried = false;
   /** The first failure of a record that is not awaited. */
@@ -56,6 +60,7 @@ class Batch {
 interface Queue {
   topic: TopicState;
   partition: number;
+  control: Control;
   waiting: Batch[];
   /** The newest batch, until the queue is idle. */
   last?: Batch;
@@ -76,14 +81,23 @@ interface TopicState {
   queues: Map<number, Queue>;
 }
 
+/** What waits for the outcome of a record. Without `report`, the failure is logged, and `flush` throws it. */
+interface Waiter {
+  report?: (outcome: Position | ThalwegError) => void;
+}
+
 /** A record on its way into a batch. */
 interface Entry {
   topic: string;
   partition: number | undefined;
   record: WireRecord;
   size: number;
-  /** Gets the outcome. */
-  report?: (outcome: Promise<Position>) => void;
+  span: Span | undefined;
+  /** When the caller began to wait. */
+  began: number;
+  waiter: Waiter | undefined;
+  /** The writes of the sender when the caller began. */
+  control: Control;
 }
 
 /** Collects records in batches, and writes each batch once. */
@@ -103,9 +117,15 @@ export class Sender {
   /** The first batch with a failure since the last flush. */
   #failed: Batch | undefined;
   #isClosed = false;
+  /** Aborted when the sender gives its records up, with their error as the reason. */
+  #writing = new AbortController();
+  #control = this.#allowWriting();
+  /** Why the last attempt to write has failed. */
+  #cause: ThalwegError | undefined;
+  #failedLookup: { topic: string; at: number; error: ThalwegError } | undefined;
 
-  constructor(connection: Connection, options: ProducerOptions, transactionalId = "") {
-    checkNames(options, "lingerMs", "bufferBytes", "deliveryTimeoutMs");
+  constructor(connection: Connection, given: ProducerOptions, transactionalId = "") {
+    const options = parse(given, { lingerMs: "number", bufferBytes: "number", deliveryTimeoutMs: "number" });
     this.#connection = connection;
     this.transactionalId = transactionalId;
     this.#lingerMs = options.lingerMs ?? 5;
@@ -116,43 +136,88 @@ export class Sender {
     }
   }
 
+  #allowWriting(): Control {
+    this.#writing = new AbortController();
+    setMaxListeners(0, this.#writing.signal);
+    const onRetry = (cause: ThalwegError): void => {
+      this.#cause = cause;
+    };
+    return { signal: this.#writing.signal, onRetry };
+  }
+
+  /** Returns the error of a wait that ran out of time, with the reason why records are not written. */
+  timedOut(code: string, text: string, maybeWritten = false): ThalwegError {
+    const cause = this.#cause ? `; the last failure: ${this.#cause.message}` : "";
+    return new ThalwegError(code, text + cause, { retriable: true, maybeWritten });
+  }
+
   /** Gets the number of partitions. Fails if the topic does not exist. */
-  async lookUp(name: string, deadline: number = performance.now() + this.timeoutMs): Promise<void> {
-    const partitions = (await metadata(this.#connection, name, deadline)).partitions.length;
+  async lookUp(name: string, deadline: number, control: Control): Promise<void> {
+    const partitions = (await metadata(this.#connection, name, deadline, control)).partitions.length;
+    this.#cause = undefined;
     const topic = this.#topics.get(name) ?? { name, sticky: Math.floor(Math.random() * partitions), queues: new Map() };
-    this.#topics.set(name, Object.assign(topic, { partitions, lookedUpAt: performance.now() }));
+    this.#topics.set(name, Object.assign(topic, { partitions, lookedUpAt: now() }));
   }
 
   /** Adds a message to its batch, and waits for the acknowledgement. */
-  send(topic: string, message: Message): Promise<Position> {
-    return new Promise((resolve, reject) => {
-      this.enqueue(topic, message, resolve)?.catch(reject);
+  async send(topic: string, message: Message, options?: WaitOptions): Promise<Position> {
+    const waiter: Waiter = {};
+    const outcome = new Promise<Position>((resolve, reject) => {
+      waiter.report = (one) => (one instanceof ThalwegError ? reject(one) : resolve(one));
+      this.enqueue(topic, message, waiter)?.catch((error) => {
+        if (!waiter.report) this.#connection.failures.add(1, topic, error);
+        reject(error);
+      });
+    });
+    if (!options) return outcome;
+    const timedOut = () => this.timedOut("WAIT_TIMED_OUT", "the record has no acknowledgement yet", true);
+    return within(outcome, options, timedOut).finally(() => {
+      waiter.report = undefined;
     });
   }
 
   /** Adds a message to its batch. Returns a promise only if the caller must wait. */
-  enqueue(topic: string, message: Message, report?: Entry["report"]): Promise<void> | undefined {
-    if (this.#isClosed) throw new ThalwegError("CLOSED", "the producer is closed");
-    const record = encode(message);
-    const size = dataBytes(record) + RECORD_OVERHEAD + HEADER_OVERHEAD * record.headers.length;
-    const limit = Math.min(this.#bufferBytes, MAX_RECORD_BYTES);
-    if (size > limit) {
-      throw new ThalwegError(
-        "MESSAGE_TOO_LARGE",
-        `the record needs ${size} bytes, and this producer's limit is ${limit}`,
-      );
+  enqueue(topic: string, message: Message, waiter?: Waiter): Promise<void> | undefined {
+    const span = startSend(topic);
+    let entry: Entry;
+    try {
+      if (this.#isClosed || this.#connection.isClosing) throw new ThalwegError("CLOSED", "the producer is closed");
+      const record = encode(message, span);
+      const size = dataBytes(record) + RECORD_OVERHEAD + HEADER_OVERHEAD * record.headers.length;
+      const limit = Math.min(this.#bufferBytes, MAX_RECORD_BYTES);
+      if (size > limit) {
+        throw new ThalwegError(
+          "MESSAGE_TOO_LARGE",
+          `the record needs ${size} bytes, and this producer's limit is ${limit}`,
+        );
+      }
+      const partition = message.partition == null ? undefined : toNumber("partition", message.partition);
+      entry = { topic, partition, record, size, span, began: 0, waiter, control: this.#control };
+    } catch (error) {
+      endSend(span, error);
+      throw error;
     }
-    const entry = { topic, partition: message.partition, record, size, report };
     if (!this.#line && this.#tryAdd(entry)) return turnOfEventLoop();
-    const deadline = performance.now() + this.timeoutMs;
-    const added = Promise.resolve(this.#line).then(() => this.#addLater(entry, deadline));
+    entry.began = now();
+    this.#connection.failures.buffer(1);
+    const added = Promise.resolve(this.#line).then(() => this.#addLater(entry));
     const line: Promise<void> = added
-      .catch(() => {})
+      .catch((error) => endSend(span, error))
       .then(() => {
         if (this.#line === line) this.#line = undefined;
+        this.#connection.failures.buffer(-1);
+        this.#tellClient();
       });
     this.#line = line;
+    this.#tellClient();
     return line.then(() => added);
+  }
+
+  /** The client keeps only the senders that it must flush. A transactional producer does that itself. */
+  #tellClient(): void {
+    const isBusy = !this.transactionalId && (this.#line || this.#failed || this.#unfinished.size > 0);
+    if (isBusy) this.#connection.busy.add(this);
+    else this.#connection.busy.delete(this);
   }
 
   #knownTopic({ topic, partition = 0 }: Entry): TopicState | undefined {
@@ -160,17 +225,26 @@ export class Sender {
     return known && Number.isInteger(partition) && partition >= 0 && partition < known.partitions ? known : undefined;
   }
 
-  async #addLater(entry: Entry, deadline: number): Promise<void> {
-    if (!this.#knownTopic(entry)) await this.lookUp(entry.topic, deadline);
-    while (!this.#tryAdd(entry)) {
+  async #addLater(entry: Entry): Promise<void> {
+    const deadline = entry.began + this.timeoutMs;
+    const { signal } = entry.control;
+    if (!this.#knownTopic(entry)) {
+      // Calls at the same time share one lookup.
+      const failed = this.#failedLookup;
+      if (failed?.topic === entry.topic && failed.at > entry.began) throw copyOf(failed.error);
+      await this.lookUp(entry.topic, Math.max(deadline, now() + 1000), entry.control).catch((error) => {
+        if (signal?.aborted) return;
+        this.#failedLookup = { topic: entry.topic, at: now(), error };
+        throw error;
+      });
+    }
+    for (signal?.throwIfAborted(); !this.#tryAdd(entry); signal?.throwIfAborted()) {
       if (!this.#knownTopic(entry)) {
         throw new ThalwegError("UNKNOWN_PARTITION", `topic ${entry.topic} has no partition ${entry.partition}`);
       }
-      if (performance.now() >= deadline) {
-        throw new ThalwegError("BUFFER_FULL", `the buffer had no room for ${this.timeoutMs} ms`, { retriable: true });
-      }
+      if (now() >= deadline) throw this.timedOut("BUFFER_FULL", `the buffer had no room for ${this.timeoutMs} ms`);
       this.#hurryAll();
-      await this.#room.wait(deadline - performance.now());
+      await this.#room.wait(deadline - now());
     }
   }
 
@@ -184,27 +258,29 @@ export class Sender {
     const index = batch.records.push(entry.record) - 1;
     batch.size += entry.size;
     this.#usedBytes += entry.size;
-    if (entry.report && !this.transactionalId) batch.awaited.add(index);
-    entry.report?.(
-      batch.done.then((outcomes) => {
-        const offset = outcomes[index];
-        if (typeof offset !== "number") throw offset;
-        return { partition, offset };
-      }),
-    );
+    this.#connection.failures.buffer(1);
+    if (entry.waiter || entry.span) batch.watched.set(index, entry);
     return true;
   }
 
   #batchFor(topic: TopicState, partition: number, size: number): Batch {
     let queue = topic.queues.get(partition);
     if (!queue) {
-      queue = { topic, partition, waiting: [], hurry: new Notifier(), sequence: 0, isInDoubt: false };
+      queue = {
+        topic,
+        partition,
+        control: this.#control,
+        waiting: [],
+        hurry: new Notifier(),
+        sequence: 0,
+        isInDoubt: false,
+      };
       topic.queues.set(partition, queue);
     }
     const open = queue.waiting.at(-1);
     if (open) {
       // All records of a batch share its deadline, so an old batch takes no further ones.
-      const isYoung = performance.now() - open.created <= this.#lingerMs + this.timeoutMs / 100;
+      const isYoung = now() - open.created <= this.#lingerMs + this.timeoutMs / 100;
       if (isYoung && open.size + size <= BATCH_BYTES) return open;
       leaveSticky(queue);
       queue.hurry.notify();
@@ -213,11 +289,12 @@ export class Sender {
     if (batch.created - topic.lookedUpAt > METADATA_AGE_MS) {
       topic.lookedUpAt = batch.created;
       // After a failure, the old number of partitions stays.
-      this.lookUp(topic.name).catch(() => {});
+      this.lookUp(topic.name, now() + 1000, {}).catch(() => {});
     }
     const isIdle = !queue.last;
     queue.waiting.push(batch);
     this.#unfinished.add(batch);
+    this.#tellClient();
     queue.last = batch;
     if (isIdle) void this.#writeQueue(queue);
     return batch;
@@ -225,25 +302,35 @@ export class Sender {
 
   async #writeQueue(queue: Queue): Promise<void> {
     for (let batch = queue.waiting[0]; batch; batch = queue.waiting[0]) {
-      const lingerMs = batch.created + this.#lingerMs - performance.now();
+      const lingerMs = batch.created + this.#lingerMs - now();
       await (queue.waiting.length === 1 && !batch.isHurried && lingerMs > 0 ? queue.hurry.wait(lingerMs) : undefined);
       queue.waiting.shift();
       leaveSticky(queue);
-      const outcomes = await this.#write(queue, batch.records, batch.created + this.timeoutMs);
-      for (const [index, outcome] of outcomes.entries()) {
-        if (typeof outcome !== "number" && !batch.awaited.has(index)) batch.failure ??= outcome;
-      }
-      if (batch.failure && !this.#failed) {
-        this.#failed = batch;
-        // The program may end without a flush.
-        if (!this.transactionalId) this.#connection.log.warn(`an enqueued record has failed: ${batch.failure.message}`);
-      }
-      this.#unfinished.delete(batch);
-      this.#usedBytes -= batch.size;
-      batch.end(outcomes);
-      this.#room.notify();
+      this.#finish(queue, batch, await this.#write(queue, batch.records, batch.created + this.timeoutMs));
     }
     queue.last = undefined;
+  }
+
+  #finish({ topic, partition }: Queue, batch: Batch, outcomes: Outcomes): void {
+    let unawaited = 0;
+    for (const [index, outcome] of outcomes.entries()) {
+      if (typeof outcome === "number" || (batch.watched.get(index)?.waiter?.report && !this.transactionalId)) continue;
+      batch.failure ??= outcome;
+      unawaited++;
+    }
+    if (batch.failure) this.#failed ??= batch;
+    this.#unfinished.delete(batch);
+    this.#usedBytes -= batch.size;
+    this.#tellClient();
+    this.#connection.failures.buffer(-outcomes.length);
+    if (batch.failure && !this.transactionalId) this.#connection.failures.add(unawaited, topic.name, batch.failure);
+    for (const [index, { span, waiter }] of batch.watched) {
+      const offset = outcomes[index] as number | ThalwegError;
+      endSend(span, offset, typeof offset === "number" ? { partition, offset } : undefined);
+      waiter?.report?.(typeof offset === "number" ? { partition, offset } : offset);
+    }
+    batch.end(outcomes);
+    this.#room.notify();
   }
 
   /** Writes a batch. If the broker refuses a record of it, writes its halves, so that the record fails alone. */
@@ -251,7 +338,9 @@ export class Sender {
     try {
       return await this.#writeOnce(queue, records, deadline);
     } catch (thrown) {
-      const error = asThalwegError(thrown);
+      const { signal } = queue.control;
+      let error = asThalwegError(thrown);
+      if (signal?.aborted) error = Object.assign(copyOf(signal.reason), { maybeWritten: error.maybeWritten });
       if (!hasCode(error, ...INVALID_RECORD) || error.maybeWritten || records.length === 1) {
         return records.map(() => error);
       }
@@ -261,9 +350,8 @@ export class Sender {
   }
 
   async #writeOnce(queue: Queue, records: WireRecord[], deadline: number): Promise<Outcomes> {
-    if (performance.now() >= deadline) {
-      const text = `earlier records of the partition took ${this.timeoutMs} ms`;
-      throw new ThalwegError("REQUEST_TIMED_OUT", text, { retriable: true });
+    if (now() >= deadline) {
+      throw this.timedOut("REQUEST_TIMED_OUT", `earlier records of the partition took ${this.timeoutMs} ms`);
     }
     if (!queue.identity || queue.isInDoubt) {
       queue.identity = await this.#nextIdentity(queue, deadline);
@@ -279,7 +367,7 @@ export class Sender {
     };
     let offsets: number[];
     try {
-      const answer = await this.#connection.call(ProducerService.method.produce, request, deadline);
+      const answer = await this.#connection.call(ProducerService.method.produce, request, deadline, queue.control);
       offsets = answer.positions.map((position) => Number(position.offset));
     } catch (thrown) {
       const error = asThalwegError(thrown);
@@ -292,13 +380,14 @@ export class Sender {
       offsets = records.map(() => -1);
     }
     queue.sequence = (queue.sequence + records.length) & 0x7fffffff;
+    this.#cause = undefined;
     return offsets;
   }
 
   /** A partition begins with the producer's identity. Later, a higher epoch makes the broker refuse late requests. */
   #nextIdentity(queue: Queue, deadline: number): Promise<Identity> {
-    if (queue.identity) return this.initProducer(queue.identity, deadline);
-    this.#identity ??= this.initProducer(undefined, deadline).catch((error) => {
+    if (queue.identity) return this.initProducer(queue.identity, deadline, queue.control);
+    this.#identity ??= this.initProducer(undefined, deadline, queue.control).catch((error) => {
       this.#identity = undefined;
       throw error;
     });
@@ -309,11 +398,12 @@ export class Sender {
   async initProducer(
     current: Identity | undefined,
     deadline: number,
+    control: Control,
     transactionTimeoutMs?: number,
   ): Promise<Identity> {
     const request = { ...current, transactionalId: this.transactionalId, transactionTimeoutMs };
     try {
-      const answer = await this.#connection.call(ProducerService.method.initProducer, request, deadline);
+      const answer = await this.#connection.call(ProducerService.method.initProducer, request, deadline, control);
       return { producerId: answer.producerId, producerEpoch: answer.producerEpoch };
     } catch (error) {
       throw Object.assign(asThalwegError(error), { maybeWritten: false });
@@ -324,6 +414,7 @@ export class Sender {
   beginTransaction(identity: Identity): void {
     this.#identity = Promise.resolve(identity);
     this.#failed = undefined;
+    this.#control = this.#allowWriting();
     for (const topic of this.#topics.values()) topic.queues.clear();
   }
 
@@ -334,20 +425,37 @@ export class Sender {
   }
 
   /** Waits for all earlier records. Throws their first failure, also if another flush has thrown it meanwhile. */
-  async flush(): Promise<void> {
-    const earlier = [this.#failed, ...this.#unfinished];
-    await this.#line;
-    const batches = [...earlier, this.#failed, ...this.#unfinished];
-    this.#hurryAll();
-    await Promise.all(batches.map((batch) => batch?.done));
+  async flush(options: WaitOptions = {}): Promise<void> {
+    const waiting = async (): Promise<(Batch | undefined)[]> => {
+      const earlier = [this.#failed, ...this.#unfinished];
+      await this.#line;
+      const batches = [...earlier, this.#failed, ...this.#unfinished];
+      this.#hurryAll();
+      await Promise.all(batches.map((batch) => batch?.done));
+      return batches;
+    };
+    const timedOut = () => this.timedOut("WAIT_TIMED_OUT", "some records have no acknowledgement yet", true);
+    const batches = await within(waiting(), options, timedOut);
     if (batches.includes(this.#failed)) this.#failed = undefined;
+    this.#tellClient();
     for (const batch of batches) if (batch?.failure) throw batch.failure;
   }
 
-  /** Refuses further records, and flushes. */
-  close(): Promise<void> {
+  /** Lets all unfinished records fail, and waits until they have. That needs no answer of a broker. */
+  async giveUp(error: ThalwegError): Promise<void> {
+    this.#writing.abort(Object.assign(error, { retriable: false }));
+    this.#room.notify();
+    await this.flush().catch(() => {});
+  }
+
+  /** Refuses further records, and flushes. The records that are left when the wait ends fail. */
+  async close(options: WaitOptions = {}): Promise<void> {
     this.#isClosed = true;
-    return this.flush();
+    try {
+      await this.flush(options);
+    } finally {
+      await this.giveUp(this.timedOut("CLOSED", "the producer was closed before the acknowledgement"));
+    }
   }
 }
 

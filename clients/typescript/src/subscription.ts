@@ -1,25 +1,31 @@
 import { randomUUID } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import { create, toBinary } from "@bufbuild/protobuf";
 import type { ServiceError } from "@grpc/grpc-js";
-import type { Connection, SubscribeStream } from "./connection.js";
-import { checkNames, fromField, hasCode, isRetriable, NOT_A_MEMBER, ThalwegError } from "./error.js";
+import type { Connection, Stream } from "./connection.js";
+import { checkFinished, fromField, hasCode, isRetriable, NOT_A_MEMBER, ThalwegError } from "./error.js";
 import {
   GroupService,
   type MemberOptions,
   MemberOptionsSchema,
   OffsetReset,
+  type SubscribeRequestSchema,
   type SubscribeResponse,
+  type SubscribeResponseSchema,
 } from "./gen/thalweg/v1/group_pb.js";
-import { type Job, Member } from "./member.js";
-import { isolation } from "./record.js";
+import { type Job, Member, type PartitionsCallback } from "./member.js";
+import { parse, toNumber } from "./options.js";
+import { type ConsumerRecord, isolation, type TopicPartition } from "./record.js";
 import type { Offsets } from "./transaction.js";
-import { backoff, Notifier, sleep, turnOfEventLoop } from "./waiting.js";
+import { after, backoff, Notifier, now, sleep, turnOfEventLoop } from "./waiting.js";
 
 const TICK_MS = 100;
 /** The broker sends a heartbeat every 3 s. A stream that is silent for this long is replaced. */
 const SILENCE_MS = 12_000;
 /** The time limit for leaving, and for a commit that will be repeated. */
 const SHORT_TIMEOUT_MS = 3_000;
+/** After a stop, a job waits so long for its dead letter or its transaction. */
+const LAST_WAIT_MS = 5_000;
 const CHUNK_BYTES = 256 << 10;
 const MAX_COMMIT_PARTITIONS = 10_000;
 
@@ -39,13 +45,34 @@ export interface ConsumerOptions {
   sessionTimeoutMs?: number;
   /** Makes the member static: it keeps its partitions through a restart within the session timeout. */
   instanceId?: string;
+  /** Whether finished records are committed. If false, only `commit` commits. Default true. */
+  autoCommit?: boolean;
+  /** Gets the member's new partitions, before their first record. It may call `seek`. */
+  onAssigned?: PartitionsCallback;
+  /** Gets the partitions that the member gives back or has lost, after their last record. It may commit. */
+  onRevoked?: PartitionsCallback;
+}
+
+/** The state of a consumer, for a health check. */
+export interface Health {
+  /** Whether the consumer is a working member of its group. */
+  isHealthy: boolean;
+  /** Why it is not. */
+  problem: string | null;
+  /** The partitions that it reads. A healthy member has none if the group has more members than partitions. */
+  partitions: TopicPartition[];
 }
 
 /** Keeps a member in its group, and gives out its jobs. One task reads the stream. Another one commits and leaves. */
 export class Subscription {
   /** Whether no further job begins. */
   isStopping = false;
+  hasManyWorkers = false;
+  /** While a failed batch is handled record by record: those that the handler has got so far. */
+  handedSingly: ConsumerRecord[] | undefined;
   readonly topics: string[];
+  readonly group: string;
+  readonly #stopping = new AbortController();
   readonly #connection: Connection;
   readonly #options: MemberOptions;
   readonly #commitIntervalMs: number;
@@ -53,27 +80,33 @@ export class Subscription {
   readonly #member: Member;
   readonly #changed = new Notifier();
   readonly #leaving = new AbortController();
-  #stream: SubscribeStream | undefined;
+  #stream: Stream<typeof SubscribeRequestSchema, typeof SubscribeResponseSchema> | undefined;
   /** Ticks are counted, because the clock also advances while a handler blocks the event loop. */
   #silentTicks = 0;
   #lastCommit: Promise<unknown> = Promise.resolve();
   #commits = 0n;
+  /** The number of offsets that the group has refused, because the member had lost their partitions. */
+  #refusals = 0;
   #failures: unknown[] = [];
   #hasLeft = false;
   #ended: Promise<void> | undefined;
 
-  constructor(connection: Connection, topics: string | readonly string[], options: ConsumerOptions) {
-    if (!options?.group) throw new TypeError("a consumer needs the option `group`");
-    checkNames(
-      options,
-      "group",
-      "start",
-      "readUncommitted",
-      "commitIntervalMs",
-      "jobTimeoutMs",
-      "sessionTimeoutMs",
-      "instanceId",
-    );
+  constructor(connection: Connection, topics: string | readonly string[], given: ConsumerOptions) {
+    if (!given?.group) throw new TypeError("a consumer needs the option `group`");
+    const options = parse(given, {
+      group: "string",
+      start: "string",
+      readUncommitted: "boolean",
+      commitIntervalMs: "number",
+      jobTimeoutMs: "number",
+      sessionTimeoutMs: "number",
+      instanceId: "string",
+      autoCommit: "boolean",
+      onAssigned: "function",
+      onRevoked: "function",
+    });
+    this.group = options.group;
+    setMaxListeners(0, this.#stopping.signal);
     const { start = "earliest", jobTimeoutMs = 3_600_000 } = options;
     if (start !== "earliest" && start !== "latest") throw new TypeError('start must be "earliest" or "latest"');
     if (!(jobTimeoutMs >= 1000 && jobTimeoutMs <= 86_400_000))
@@ -82,7 +115,7 @@ export class Subscription {
     this.#connection = connection;
     this.#commitIntervalMs = options.commitIntervalMs ?? 5_000;
     this.#jobTimeoutMs = jobTimeoutMs;
-    this.#member = new Member(connection.log);
+    this.#member = new Member(connection.log, { autoCommit: true, ...options });
     this.#options = create(MemberOptionsSchema, {
       groupId: options.group,
       memberId: randomUUID(),
@@ -106,25 +139,136 @@ export class Subscription {
     this.#ended = this.#keep(this.#guarded(this.#receive()));
   }
 
-  /** Finishes a job and takes the next one. Returns undefined after a stop. */
-  async next(finished: Job | undefined, limit = 1): Promise<Job | undefined> {
-    if (finished) this.#member.finish(finished);
+  /** Aborted when the member stops. */
+  get stopping(): AbortSignal {
+    return this.#stopping.signal;
+  }
+
+  /**
+   * Finishes a job and takes the next one. Runs the callbacks before that, and returns undefined after a stop. With
+   * `maxWaitMs`, the job is a batch of several partitions.
+   */
+  async next(finished: Job | undefined, limit = 1, maxWaitMs?: number): Promise<Job | undefined> {
+    const member = this.#member;
+    if (finished) member.finish(finished);
+    if (finished?.others) this.#changed.notify();
     const turn = turnOfEventLoop();
     if (turn) await turn;
-    while (!this.isStopping) {
-      const job = this.#member.take(limit);
+    for (;;) {
+      if (this.isStopping) member.stop();
+      const notice = member.takeNotice();
+      if (notice) {
+        await this.#runNotice(notice);
+        continue;
+      }
+      if (this.isStopping) return undefined;
+      const job = maxWaitMs === undefined ? member.take(limit) : member.takeBatch(limit, maxWaitMs, now());
+      // Another worker must watch the time of the remaining records.
+      if (job?.others) this.#changed.notify();
       if (job) return job;
-      await this.#changed.wait();
+      await this.#changed.wait(member.batchDue === undefined ? undefined : member.batchDue - now());
     }
-    return undefined;
+  }
+
+  async #runNotice(job: Job): Promise<void> {
+    try {
+      checkFinished(await job.notice?.());
+      this.#member.finish(job);
+      this.#changed.notify();
+    } catch (error) {
+      this.abandon(job, error);
+    }
+  }
+
+  /** Lets no further job begin. */
+  stop(): void {
+    this.isStopping = true;
+    this.#stopping.abort();
+    this.#changed.notify();
   }
 
   /** Stops the member, and leaves the job uncommitted. `ended` throws the first failure. */
   abandon(job?: Job, ...failure: [] | [unknown]): void {
-    this.isStopping = true;
     this.#failures.push(...failure);
     if (job) this.#member.abandon(job);
-    this.#changed.notify();
+    this.#member.dropNotices();
+    this.stop();
+  }
+
+  /** Repeats a step before the start until the cluster answers. Returns false after a stop. */
+  async prepare(step: (signal: AbortSignal) => Promise<void>): Promise<boolean> {
+    for (; !this.isStopping; await sleep(TICK_MS)) {
+      try {
+        await step(this.stopping);
+        return true;
+      } catch (error) {
+        if (!this.isStopping && (!isRetriable(error) || hasCode(error, "UNKNOWN_TOPIC"))) throw error;
+      }
+    }
+    return false;
+  }
+
+  /** Does work whose last waits get signals. Each signal is aborted some seconds after a stop, or after it was made. */
+  async untilStop<T>(work: (limit: () => AbortSignal) => Promise<T>): Promise<T> {
+    const cancels: (() => void)[] = [];
+    const limit = (): AbortSignal => {
+      const overdue = new AbortController();
+      const onStop = (): number => cancels.push(after(LAST_WAIT_MS, [], () => overdue.abort()));
+      cancels.push(after(Number.POSITIVE_INFINITY, [this.stopping], onStop));
+      return overdue.signal;
+    };
+    try {
+      return await work(limit);
+    } finally {
+      for (const cancel of cancels) cancel();
+    }
+  }
+
+  /** Commits for the application. Returns whether the group has confirmed all records. */
+  async commit(records: readonly ConsumerRecord[] | undefined): Promise<boolean> {
+    this.#checkControlled("commit");
+    if (!records && this.hasManyWorkers) throw new TypeError("with a concurrency above 1, name the records to commit");
+    const [hasAll, refusals] = [this.#member.mark(records ?? this.handedSingly), this.#refusals];
+    try {
+      await this.untilStop((limit) => this.#commit(this.#connection.timeoutMs, limit()));
+    } catch (error) {
+      if (!isRetriable(error) && !(this.isStopping && hasCode(error, "CLOSED"))) throw error;
+      this.#warn(`cannot commit; retrying: ${error}`);
+      return false;
+    }
+    return hasAll && refusals === this.#refusals;
+  }
+
+  /** Continues a partition at an offset. */
+  seek(topic: string, partition: number, given: number): void {
+    this.#checkControlled("seek");
+    const offset = toNumber("the offset", typeof given === "bigint" ? Number(given) : given);
+    if (!Number.isSafeInteger(offset) || offset < 0)
+      throw new RangeError(`an offset is a whole number from 0 on, not ${offset}`);
+    this.#member.seek(topic, partition, offset);
+  }
+
+  #checkControlled(call: string): void {
+    if (!this.#ended || this.#leaving.signal.aborted)
+      throw new ThalwegError("CLOSED", `${call} works only while the consumer runs; at a stop, commit in onRevoked`);
+    if (this.#member.isTransactional) {
+      throw new ThalwegError(
+        "INVALID_REQUEST",
+        `${call} does not work in transform, whose transactions decide the offsets`,
+      );
+    }
+  }
+
+  /** Describes the member. */
+  health(): Health {
+    if (this.#member.isJoined && !this.isStopping)
+      return { isHealthy: true, problem: null, partitions: this.#member.assignment() };
+    const cause = this.#connection.lastFailure?.message;
+    let problem = cause ? `the consumer is not in its group: ${cause}` : "the consumer has not joined yet";
+    if (this.isStopping)
+      problem =
+        this.#failures.length > 0 ? `the consumer has failed: ${this.#failures[0]}` : "the consumer is stopping";
+    return { isHealthy: false, problem, partitions: [] };
   }
 
   /** Leaves the job unfinished, and reads all partitions again from their committed offsets. */
@@ -167,19 +311,20 @@ export class Subscription {
     const stream = this.#stream;
     this.#stream = undefined;
     this.#member.disconnect();
+    this.#changed.notify();
     stream?.cancel();
   }
 
   async #receive(): Promise<void> {
     const { signal } = this.#leaving;
     for (let failures = 0; !signal.aborted; await sleep(backoff(failures), signal)) {
-      const began = performance.now();
+      const began = now();
       try {
         await this.#readStream();
       } catch (error) {
         if (signal.aborted) return;
         if (!isRetriable(error) && !hasCode(error, ...NOT_A_MEMBER)) throw error;
-        failures = performance.now() - began > SHORT_TIMEOUT_MS ? 1 : failures + 1;
+        failures = now() - began > SHORT_TIMEOUT_MS ? 1 : failures + 1;
         if (failures % 30 === 1) this.#warn(`reconnecting: ${error}`);
       }
       // The new stream begins at the committed offsets.
@@ -188,7 +333,7 @@ export class Subscription {
   }
 
   async #readStream(): Promise<void> {
-    const [address, stream] = await this.#connection.subscribe();
+    const [link, stream] = await this.#connection.stream(GroupService.method.subscribe);
     const { signal } = this.#leaving;
     const ended = new Promise<void>((resolve, reject) => {
       stream.on("data", (event: SubscribeResponse) => {
@@ -198,7 +343,7 @@ export class Subscription {
         this.#changed.notify();
       });
       stream.on("error", (status: ServiceError) => {
-        if (this.#stream === stream) reject(this.#connection.failed(address, status));
+        if (this.#stream === stream) reject(this.#connection.failed(link, status));
       });
       stream.on("status", () => resolve());
     });
@@ -206,8 +351,8 @@ export class Subscription {
     this.#silentTicks = 0;
     try {
       if (signal.aborted) return;
-      stream.write({ case: "start", value: { options: this.#options, maxChunkBytes: CHUNK_BYTES } });
-      this.#member.connect((command) => stream.write(command));
+      stream.write({ command: { case: "start", value: { options: this.#options, maxChunkBytes: CHUNK_BYTES } } });
+      this.#member.connect((command) => stream.write({ command }));
       await ended;
       this.#hasLeft = signal.aborted && this.#stream === stream;
     } finally {
@@ -223,29 +368,30 @@ export class Subscription {
 
   /** Runs until the member stops and no job runs. */
   async #watch(): Promise<void> {
-    let committedAt = performance.now();
+    let committedAt = now();
     let aliveAt = committedAt;
     for (;;) {
       await sleep(TICK_MS);
-      const [now, jobs] = [performance.now(), this.#member.jobs()];
-      if (this.isStopping && jobs.length === 0) return;
-      for (const job of jobs) this.#checkTime(job, now);
+      const jobs = this.#member.jobs();
+      if (this.isStopping) this.#member.stop();
+      if (this.isStopping && jobs.length === 0 && this.#member.notices.length === 0) return;
+      for (const job of jobs) this.#checkTime(job);
       if (++this.#silentTicks * TICK_MS > SILENCE_MS) {
         this.#stream?.cancel();
-      } else if (now - aliveAt > Math.min(this.#jobTimeoutMs / 4, 10_000)) {
-        aliveAt = now;
-        this.#stream?.write({ case: "alive", value: {} });
+      } else if (now() - aliveAt > Math.min(this.#jobTimeoutMs / 4, 10_000)) {
+        aliveAt = now();
+        this.#stream?.write({ command: { case: "alive", value: {} } });
       }
-      if (this.#member.giveBack() || now - committedAt >= this.#commitIntervalMs) {
-        committedAt = now;
+      if (this.#member.giveBack() || now() - committedAt >= this.#commitIntervalMs) {
+        committedAt = now();
         await this.#tryCommit();
       }
     }
   }
 
-  #checkTime(job: Job, now: number): void {
-    job.firstSeen ??= now;
-    if (now - job.firstSeen <= this.#jobTimeoutMs) return;
+  #checkTime(job: Job): void {
+    job.firstSeen ??= now();
+    if (now() - job.firstSeen <= this.#jobTimeoutMs) return;
     const text = `${job.partition} at offset ${job.partition.done} was not finished within ${this.#jobTimeoutMs} ms`;
     const error = new ThalwegError("JOB_TIMED_OUT", text);
     this.#warn(`leaving: ${error.message}`);
@@ -261,14 +407,14 @@ export class Subscription {
     }
   }
 
-  #commit(timeoutMs: number): Promise<void> {
-    const commit = this.#lastCommit.then(() => this.#commitNow(timeoutMs));
+  #commit(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const commit = this.#lastCommit.then(() => this.#commitNow(timeoutMs, signal));
     this.#lastCommit = commit.catch(() => {});
     return commit;
   }
 
   /** Commits all finished records. Partitions that the member has lost cause only a warning. */
-  async #commitNow(timeoutMs: number): Promise<void> {
+  async #commitNow(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const [memberEpoch, uncommitted] = [this.#member.epoch, this.#member.uncommitted()];
     while (uncommitted.length > 0) {
       const pending = uncommitted.splice(0, MAX_COMMIT_PARTITIONS);
@@ -276,13 +422,14 @@ export class Subscription {
       // The numbers keep a late request from replacing a newer one.
       const request = { ...this.#ids(), memberEpoch, offsets, commitNumber: ++this.#commits, commitLife: 1n };
       const errors = await this.#connection
-        .call(GroupService.method.commitOffsets, request, performance.now() + timeoutMs)
+        .call(GroupService.method.commitOffsets, request, now() + timeoutMs, { signal })
         .then(
           (answer) => answer.results.flatMap(({ error }) => (error ? fromField(error) : [])),
           (error: unknown) => [error],
         );
       for (const error of errors) {
         if (!hasCode(error, ...NOT_A_MEMBER, "UNKNOWN_TOPIC")) throw error;
+        this.#refusals++;
         this.#warn(`finished records will be read again: ${error}`);
       }
       this.#member.markCommitted(pending);
@@ -294,14 +441,12 @@ export class Subscription {
     this.#leaving.abort();
     this.#member.disconnect();
     this.#stream?.end();
-    const timer = setTimeout(() => this.#disconnect(), SHORT_TIMEOUT_MS);
+    const cancel = after(SHORT_TIMEOUT_MS, [], () => this.#disconnect());
     await receiving;
-    clearTimeout(timer);
+    cancel();
     if (this.#hasLeft) return;
     const request = { ...this.#ids(), forNow: this.#options.instanceId !== "" };
     // After a failure, the member leaves when its session ends.
-    await this.#connection
-      .call(GroupService.method.leave, request, performance.now() + SHORT_TIMEOUT_MS)
-      .catch(() => {});
+    await this.#connection.call(GroupService.method.leave, request, now() + SHORT_TIMEOUT_MS).catch(() => {});
   }
 }

@@ -1,9 +1,14 @@
 // What only the library for Node.js has. scripts/check-conformance runs these tests with a server.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import dns from "node:dns";
 import { after, beforeEach, test } from "node:test";
+import { promisify } from "node:util";
 import { Client } from "thalweg";
+import { ConsumerService } from "thalweg/v1/consumer";
+import { GroupService } from "thalweg/v1/group";
 
 assert(process.env.THALWEG_BOOTSTRAP, "THALWEG_BOOTSTRAP must name a server for tests");
 const warnings = [];
@@ -50,4 +55,93 @@ test("mistakes are named", async () => {
   await assert.rejects(consumer.run(console.log, { deadLetter: topic }), /dead-letter/);
   await assert.rejects(consumer.transform(client.producer(topic), console.log), /transactionalProducer/);
   await assert.rejects(client.read(topic, { start: new Date("x") }).next(), /Invalid Date/);
+});
+
+test("a failed send that nothing awaits prevents the commit", async () => {
+  const producer = client.transactionalProducer(topic, { bufferBytes: 1000 });
+  const [small, large] = [{ value: "x" }, { value: Buffer.alloc(2000) }];
+  for (const [code, forget] of [
+    ["UNKNOWN_TOPIC", (transaction) => transaction.enqueue("missing", small)],
+    ["UNKNOWN_TOPIC", (transaction) => transaction.send("missing", small).catch(() => {})],
+    ["MESSAGE_TOO_LARGE", (transaction) => transaction.enqueue(topic, large)],
+  ]) {
+    const fill = async (transaction) => {
+      await transaction.enqueue(topic, small);
+      forget(transaction);
+    };
+    await assert.rejects(producer.transaction(fill), { code });
+    const forgetFirst = async (transaction) => {
+      forget(transaction);
+      await transaction.send(topic, small);
+    };
+    await assert.rejects(producer.transaction(forgetFirst), { code });
+  }
+  await producer.transaction((transaction) => transaction.enqueue(topic, { value: "committed" }));
+  assert.equal((await client.read(topic).next()).value.text(), "committed");
+});
+
+test("a handler with yield commits nothing", async () => {
+  function* generator() {}
+  await client.producer(topic).send({ value: "x" });
+  for (const handler of [generator, () => generator()]) {
+    await assert.rejects(client.consumer(topic, { group: topic }).run(handler), /yield/);
+    const transactional = client.transactionalProducer(topic);
+    await assert.rejects(client.consumer(topic, { group: topic }).transform(transactional, handler), /yield/);
+  }
+  assert((await client.groupLag(topic)).every(({ committed }) => !committed));
+});
+
+test("options may come as text", async () => {
+  const producer = client.producer(topic, { lingerMs: "1", deliveryTimeoutMs: "20000" });
+  await producer.send({ value: "x", partition: "0" }, { timeoutMs: "20000" });
+  const consumer = client.consumer(topic, { group: topic, autoCommit: "false", jobTimeoutMs: "60000" });
+  await consumer.run(() => consumer.stop(), { concurrency: "2", attempts: "1" });
+  assert((await client.groupLag(topic)).every(({ committed }) => !committed));
+  assert.throws(() => client.producer(topic, { lingerMs: "5 ms" }), /lingerMs must be a number, not "5 ms"/);
+});
+
+test("a name that gets a new address is looked up again", async (t) => {
+  // Nothing listens at the first address.
+  const addresses = ["127.0.0.2", "127.0.0.1"];
+  const lookup = t.mock.method(dns.promises, "lookup", async () => [{ address: addresses.shift(), family: 4 }]);
+  const named = new Client(process.env.THALWEG_BOOTSTRAP.replace("127.0.0.1", "broker.localhost"), {
+    timeoutMs: 20_000,
+  });
+  await named.describeTopic(topic).finally(() => named.close());
+  assert.equal(lookup.mock.callCount(), 2);
+});
+
+test("process.exit logs the records that it loses", async () => {
+  const program = `const producer = new (require("thalweg").Client)().producer("${topic}", { lingerMs: 60000 });
+    producer.enqueue({ value: "x" }).then(() => process.exit());`;
+  const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=commonjs", "--eval", program]);
+  assert.match(stderr, /the process ends before 1 record/);
+});
+
+test("calls at the same time share one lookup, and a signal ends a read", { timeout: 120_000 }, async () => {
+  const producer = client.producer("missing");
+  await Promise.all(
+    Array.from({ length: 200 }, () => assert.rejects(producer.send({ value: "x" }), { code: "UNKNOWN_TOPIC" })),
+  );
+  const away = new Client(process.env.THALWEG_BOOTSTRAP.replace("127.0.0.1", "127.0.0.2"), { timeoutMs: 600_000 });
+  assert((await away.read(topic, { signal: AbortSignal.timeout(200) }).next()).done);
+  await away.close();
+});
+
+test("stubs have streams", async () => {
+  await client.producer(topic).send({ value: "x" });
+  async function* commands() {
+    yield { command: { case: "start", value: { options: { groupId: topic, subscription: { topics: [topic] } } } } };
+    await new Promise(() => {});
+  }
+  for await (const { event } of client.stub(GroupService).subscribe(commands())) if (event.case === "assigned") break;
+  await assert.rejects(client.stub(ConsumerService).tail({ topic: "a b" }).next(), { name: "ThalwegError" });
+});
+
+test("a transaction whose signal is aborted before its commit does not count", async () => {
+  const [producer, controller] = [client.transactionalProducer(topic), new AbortController()];
+  const fill = (transaction) => transaction.send(topic, { value: "cancelled" }).then(() => controller.abort());
+  await assert.rejects(producer.transaction(fill, { signal: controller.signal }), { maybeWritten: false });
+  await producer.transaction((transaction) => transaction.enqueue(topic, { value: "committed" }));
+  assert.equal((await client.read(topic).next()).value.text(), "committed");
 });
