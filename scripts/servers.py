@@ -143,7 +143,7 @@ class Cluster:
     bootstrap: str
     servers: dict[str, Process]
     client_flags: list[str] = field(default_factory=list)
-    # The folder with the data of separate servers.
+    # The temporary folder with the data.
     data: Path = field(default_factory=Path)
 
     def run(self, arguments: str, stdin: str = "") -> str:
@@ -189,7 +189,7 @@ def dev(binary: Path, *flags: str, address: str = "127.0.0.1:0") -> Iterator[Clu
     with tempfile.TemporaryDirectory() as directory:
         data = [] if any(flag.startswith("--data-dir") for flag in flags) else ["--data-dir", directory]
         with Process("dev", [binary, "dev", "--listen", address, *data, *flags]) as server:
-            yield Cluster(binary, server.wait_ready(), {"dev": server})
+            yield Cluster(binary, server.wait_ready(), {"dev": server}, data=Path(directory))
 
 
 @contextmanager

@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -18,6 +19,7 @@ LIBRARIES = ["python", "asyncio", "go", "typescript", "rust"]
 WAIT_LIMIT = 120
 
 Json = dict[str, Any]
+_installing = threading.Lock()
 
 
 class Failure(Exception):
@@ -36,6 +38,34 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
 def tool(name: str) -> str:
     """Returns the path of a tool, and installs it if necessary."""
     return subprocess.check_output([ROOT / "scripts/tool", name], text=True).strip()
+
+
+def installed(name: str, *command: str) -> Path:
+    """Returns a folder beside the tools. The command has filled it, and gets the folder as its last argument."""
+    folder = (ROOT / "target/ci-tools").resolve() / f"{name}-{zlib.crc32(repr(command).encode())}"
+    with _installing:
+        if not (folder / "installed").exists():
+            subprocess.run([*command, folder], check=True)
+            (folder / "installed").touch()
+    return folder
+
+
+def python_packages(name: str, *packages: str) -> Path:
+    """Returns a folder for PYTHONPATH that has these packages."""
+    pip = [tool("python-newest"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--upgrade"]
+    return installed(name, *pip, *packages, "--target")
+
+
+def npm_packages(name: str, *packages: str) -> Path:
+    """Returns a folder `node_modules` that has these packages."""
+    return installed(name, "npm", "install", "--silent", "--no-audit", *packages, "--prefix") / "node_modules"
+
+
+def otel_sdk(library: str) -> dict[str, str]:
+    """Returns the variables with which a driver finds OpenTelemetry's SDK."""
+    if library not in ("python", "asyncio"):
+        return {}
+    return {"OTEL_SDK_FOLDER": str(python_packages("opentelemetry", "opentelemetry-sdk==1.46.2"))}
 
 
 def build(library: str) -> list[str]:
@@ -109,9 +139,9 @@ class Driver:
         """Returns the standard error so far."""
         return os.pread(self._errors.fileno(), 1 << 20, 0).decode(errors="replace")
 
-    def events(self, kind: str) -> list[Json]:
-        """Returns the events of one kind so far."""
-        return [event for event in list(self._events) if event["event"] == kind]
+    def events(self, kind: str = "") -> list[Json]:
+        """Returns the events so far: all, or those of one kind."""
+        return [event for event in list(self._events) if kind in ("", event["event"])]
 
     def values(self, kind: str = "finished") -> list[str]:
         """Returns the values of the events of one kind so far."""

@@ -159,7 +159,6 @@ def failing_handler(trial: Trial) -> None:
     """A record that fails is never skipped. It is committed only after the dead-letter topic has it."""
     trial.create_topic()
     trial.create_topic(suffix="-dead")
-    trial.create_topic("--config max.message.bytes=1000", "-small")
     trial.fill(["first", "fail" + " " * 2_000, "last"])
     member = trial.start("consume")
     expect(member.error()["code"], "HANDLER_FAILED", "the error")
@@ -167,8 +166,8 @@ def failing_handler(trial: Trial) -> None:
     member = trial.start("consume", loop=True)
     member.error()
     expect(member.values("began"), ["fail"], "attempts of a loop")
-    member = trial.start("consume", dead_letter=f"{trial.name}-small")
-    expect(member.error()["code"], "MESSAGE_TOO_LARGE", "the error if the dead letter is refused")
+    member = trial.start("consume", dead_letter=f"{trial.name}-missing")
+    expect(member.error()["code"], "UNKNOWN_TOPIC", "the error if the dead letter is refused")
     member = trial.start("consume", dead_letter=f"{trial.name}-dead")
     member.wait("finished")
     expect(member.stop().values("began"), ["fail", "fail", "fail", "last"], "attempts with a dead-letter topic")

@@ -30,10 +30,10 @@ class _Link:
 class FaultProxy:
     """Forwards TCP connections to one address."""
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, host: str = "127.0.0.1") -> None:
         self._target = _split(target)
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        self._listener = socket.create_server((host, 0))
+        self.address = f"{host}:{self._listener.getsockname()[1]}"
         self.refuses = False
         """Whether new connections are closed at once."""
         self._links: list[_Link] = []

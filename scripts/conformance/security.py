@@ -4,6 +4,7 @@ import tempfile
 from pathlib import Path
 
 from .drivers import message, text
+from .proxies import FaultProxy
 from .trial import Trial, expect
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
@@ -67,3 +68,16 @@ def credentials(trial: Trial) -> None:
     expect(producer.finish().events("failed"), [], "failures")
     consumer.wait("finished", 2)
     expect(consumer.stop().values(), ["old token", "new token"], "handled records")
+
+
+def ip_address(trial: Trial) -> None:
+    """TLS works with an IP address that the certificate has, and not with another one."""
+    trial.create_topic()
+    with tempfile.NamedTemporaryFile("w") as token:
+        trial.cluster.run(f"acl add {trial.name} read {trial.name}")
+        print(trial.cluster.run(f"token create {trial.name}"), file=token, flush=True)
+        variables, address = {"THALWEG_TOKEN_FILE": token.name}, trial.stage.address.replace("localhost", "127.0.0.1")
+        # Node.js warns if the address is sent as the server's name.
+        expect(trial.start("read", address, variables).finish().log(), "", "the log")
+        other = trial.stack.enter_context(FaultProxy(address, "127.0.0.2"))
+        expect(trial.start("read", other.address, variables, timeout_ms=2_000).error()["retriable"], True, "the error")

@@ -1,0 +1,242 @@
+"""Scenarios of what an application controls: batches, commits, seeks, retries, administration, spans and tests."""
+
+import socket
+import time
+from itertools import pairwise
+
+from .drivers import Driver, Failure, Json, message, otel_sdk, text, wait_for
+from .groups import NEVER_MS, SESSION_MS
+from .trial import Trial, expect
+
+
+def lag(trial: Trial) -> int:
+    """Returns the records that the trial's group has not committed."""
+    return len(trial.stored()) - sum(int(one["current_offset"] or 0) for one in trial.group()["partitions"])
+
+
+def sizes(member: Driver) -> list[int]:
+    """Returns the size of each list that the member has inserted."""
+    return [event["size"] for event in member.events("inserted")]
+
+
+def batches(trial: Trial) -> None:
+    """A list has records of several partitions, up to its size. A shorter one comes after the wait."""
+    trial.create_topic("--partitions 3")
+    values = [f"{number:02}" for number in range(25)]
+    trial.fill(values)
+    member = trial.start("consume", batch_records=20, batch_wait_ms=NEVER_MS)
+    member.wait("inserted")
+    expect(sizes(member.stop()), [20], "full lists")
+    expect(lag(trial), 5, "the lag")
+    last = trial.start("consume", batch_records=20, batch_wait_ms=300, concurrency=2)
+    last.wait("finished", 5)
+    expect(sorted(member.values() + last.stop().values()), values, "handled records")
+    expect(lag(trial), 0, "the lag")
+
+
+def killed_batch_job(trial: Trial) -> None:
+    """A job is killed between its insert and its commit: all records of the insert come again, and no others."""
+    trial.create_topic()
+    values = [f"{number:02}" for number in range(20)]
+    trial.fill(values)
+    ways: list[Json] = [{"batch_records": 10, "batch_wait_ms": NEVER_MS}, {"loop": True, "commit_every": 10}]
+    for number, way in enumerate(ways):
+        options: Json = way | {"group": f"{trial.name}-{number}", "instance_id": "job", "commit_interval_ms": 100}
+        killed = trial.start("consume", hangs_after="19", session_timeout_ms=SESSION_MS, **options)
+        killed.wait("inserted", 2)
+
+        def committed(group: str = options["group"]) -> list[int]:
+            return [one["current_offset"] for one in trial.cluster.json(f"group describe {group}")["partitions"]]
+
+        wait_for("the first insert is committed", lambda: committed() == [10])
+        killed.kill()
+        again = trial.start("consume", **options)
+        again.wait("inserted")
+        expect(again.stop().values(), values[10:], "repeated records")
+        expect(committed(), [20], "the offset")
+
+
+def manual_commit(trial: Trial) -> None:
+    """Neither time nor a stop commits what the application has not committed. A callback for revoked partitions can."""
+    trial.create_topic()
+    trial.fill(map(str, range(7)))
+    member = trial.start("consume", loop=True, commit_every=5, commit_interval_ms=100)
+    member.wait("finished", 7)
+    member.stop()
+    expect(lag(trial), 2, "the lag after a stop")
+    member = trial.start("consume", loop=True, commit_every=5, notices=True)
+    member.wait("finished", 2)
+    member.stop()
+    expect(lag(trial), 0, "the lag after a commit in the callback")
+
+
+def retries(trial: Trial) -> None:
+    """A record of a failed list goes to the dead-letter topic alone. A permanent error skips the further attempts."""
+    trial.create_topic()
+    trial.create_topic(suffix="-dead")
+    trial.fill(["first", "reject", "fail", "last"])
+    options: Json = {"dead_letter": f"{trial.name}-dead", "retry_pause_ms": 400}
+    member = trial.start("consume", batch_records=4, batch_wait_ms=NEVER_MS, **options)
+    member.wait_until("the last record is finished", lambda: "last" in member.values())
+    alone = ["first", "reject", "fail", "fail", "fail", "last"]
+    expect(member.stop().values("began"), ["first", "reject", *alone], "attempts")
+    times = [event["time_ms"] for event in member.events("began") if text(event) == "fail"]
+    if any(after - before < least for (before, after), least in zip(pairwise(times), (390, 790), strict=True)):
+        raise Failure(f"the attempts came at {times}")
+    expect(trial.stored(suffix="-dead"), ["reject", "fail"], "dead letters")
+
+    options["retry_pause_ms"] = NEVER_MS
+    waiting = trial.start("consume", group=f"{trial.name}-2", **options)
+    waiting.wait("began", 3)
+    expect(waiting.stop().values(), ["first"], "finished records after a stop in a pause")
+
+
+def unfinished_lists(trial: Trial) -> None:
+    """A commit in a list that is handled record by record, and a seek in a list that fails, skip nothing."""
+    trial.create_topic()
+    trial.create_topic(suffix="-dead")
+    trial.fill(["first", "fail", "last"])
+    options: Json = {"batch_records": 3, "batch_wait_ms": NEVER_MS, "retry_pause_ms": 1_000}
+    member = trial.start("consume", dead_letter=f"{trial.name}-dead", commit_every=1, **options)
+    member.wait("inserted")
+    member.wait_until("the first record is committed", lambda: lag(trial) < 3)
+    member.stop()
+    expect(lag(trial), 0 if "last" in member.values() else 2, "the lag")
+    trial.name += "-2"
+    trial.create_topic()
+    trial.fill(["seek 3", "reject", "last"])
+    trial.start("consume", **options).error()
+    expect(lag(trial), 3, "the lag after a seek in a list that has failed")
+
+
+def small_dead_letters(trial: Trial) -> None:
+    """A record that does not fit into the dead-letter topic leaves a letter that says where it is."""
+    trial.create_topic()
+    trial.create_topic("--config max.message.bytes=1000", "-dead")
+    trial.produce([message("reject" + " " * 2_000, "key"), message("reject", "k" * 2_000), message("last")])
+    member = trial.start("consume", dead_letter=f"{trial.name}-dead")
+    member.wait("finished")
+    member.stop()
+    found = []
+    for letter in trial.start("read", topic=f"{trial.name}-dead").finish().events("record"):
+        origin = {name.rpartition("-")[2]: text({"value": value}) for name, value in letter["headers"]}
+        found.append((origin["offset"], origin["omitted"], letter["key"] is not None, letter["value"]))
+    expect(found, [("0", "value", True, ""), ("1", "key,value,headers", False, "")], "dead letters")
+    expect(lag(trial), 0, "the lag")
+
+
+def notices(trial: Trial) -> None:
+    """Records come only between the callbacks for their partition, also through a rebalance and a broken stream."""
+    trial.create_topic("--partitions 4")
+    values = [f"sleep 20 {number:03}" for number in range(400)]
+    trial.fill(values)
+    proxy = trial.proxy()
+    first = trial.start("consume", proxy.address, notices=True, concurrency=2)
+    first.wait("finished", 5)
+    second = trial.start("consume", notices=True, loop=True)
+    second.wait("assigned")
+    second.stop()
+    first.wait("assigned", 2)
+    proxy.reset()
+    first.wait("assigned", 3)
+    first.wait_until("all records are finished", lambda: len(first.values() + second.values()) >= len(values))
+    expect(sorted(first.stop().values() + second.values()), values, "finished records")
+    for member in (first, second):
+        owned: set[int] = set()
+        for event in member.events():
+            named = set(event.get("partitions", [event.get("partition")]))
+            expect(named & owned, set() if event["event"] == "assigned" else named, f"partitions at {event}")
+            owned ^= set(event.get("partitions", ()))
+        expect(owned, set(), "partitions after the stop")
+
+
+def stop_in_rebalance(trial: Trial) -> None:
+    """A member with callbacks stops while it gets the partitions of another one that has just stopped."""
+    trial.create_topic("--partitions 2")
+    for pause in (0, 0.05, 0.1):
+        members = [trial.start("consume", notices=True) for _ in range(2)]
+        for member in members:
+            member.wait("assigned")
+        members[0].child.terminate()
+        time.sleep(pause)
+        members[1].stop()
+        members[0].finish()
+
+
+def seek(trial: Trial) -> None:
+    """A member seeks when it gets a partition, and in a handler. The queued records are dropped."""
+    trial.create_topic()
+    trial.fill(["0", "1", "2", "seek 1", "4", "seek 7", "6", "7"])
+    member = trial.start("consume", notices=True, seek_to=2)
+    member.wait_until("it has the last record", lambda: "7" in member.values())
+    expect([event["offset"] for event in member.stop().events("finished")], [2, 3, 1, 2, 3, 4, 5, 7], "offsets")
+    expect(lag(trial), 0, "the lag")
+
+
+def health(trial: Trial) -> None:
+    """A member is healthy only while it is in its group, and otherwise names the cause."""
+    trial.create_topic("--partitions 2")
+    proxy = trial.proxy()
+    member = trial.start("consume", proxy.address, health=True)
+    for is_down in (False, True, False):
+        proxy.refuses = is_down
+        if is_down:
+            proxy.reset()
+
+        def is_reported(is_down: bool = is_down) -> bool:
+            last = (member.events("health") or [{"problem": "", "partitions": 0}])[-1]
+            return (
+                proxy.address in (last["problem"] or "")
+                if is_down
+                else (last["problem"], last["partitions"]) == (None, 2)
+            )
+
+        member.wait_until("it reports its health", is_reported)
+    member.stop()
+
+
+def administration(trial: Trial) -> None:
+    """A client adds partitions, changes settings, resets a group, reads its lag, and uses stubs."""
+    trial.create_topic("--config segment.ms=600000")
+    trial.fill(map(str, range(5)))
+    driver = trial.start("administration").finish()
+    expect([one["lags"] for one in driver.events("lag")], [[5], [2], [0], [5]], "the lags after the resets")
+    [seen] = driver.events("topic")
+    expected = {"partitions": 3, "retention": "5000000", "segment": "604800000", "stub": trial.name}
+    expect({name: seen[name] for name in expected}, expected, "the topic")
+
+
+def spans(trial: Trial) -> None:
+    """With OpenTelemetry, sending and handling have spans of one trace. The span of a list links to its records."""
+    trial.create_topic()
+    variables = otel_sdk(trial.library)
+    sent = trial.produce([message("first"), message("reject")], spans=True, variables=variables).events("span")
+    sent.sort(key=lambda span: span["attributes"]["thalweg.offset"])
+    member = trial.start("consume", spans=True, variables=variables)
+    member.error()
+    common = {"messaging.system": "thalweg", "messaging.destination.name": trial.name}
+    expect(len(member.events("span")), 2, "spans of the handler")
+    for offset, (send, process) in enumerate(zip(sent, member.events("span"), strict=True)):
+        for span, operation, kind in (send, "send", "producer"), (process, "process", "consumer"):
+            expect((span["name"], span["kind"]), (f"{operation} {trial.name}", kind), "the span")
+            own = {"messaging.operation.type": operation, "messaging.destination.partition.id": "0"}
+            expect(span["attributes"] | common | own | {"thalweg.offset": offset}, span["attributes"], "attributes")
+        expect(
+            (process["parent"], "error.type" in process["attributes"]), (send["id"], offset == 1), "the handler's span"
+        )
+    options: Json = {"group": f"{trial.name}-2", "batch_records": 2, "batch_wait_ms": NEVER_MS}
+    member = trial.start("consume", spans=True, variables=variables, **options)
+    member.error()
+    [span] = member.events("span")
+    found = span["links"], span["attributes"]["messaging.batch.message_count"]
+    expect(found, ([one["id"] for one in sent], 2), "the span of a list")
+
+
+def test_helpers(trial: Trial) -> None:
+    """One call starts a server that ends with the test, and another one makes a record."""
+    driver = trial.start("testing", variables={"THALWEG_BINARY": str(trial.cluster.binary)}).finish()
+    expect(driver.values(), ["made"], "the record")
+    [server] = driver.events("server")
+    expect(server["topics"], 0, "topics")
+    with socket.socket() as probe:
+        expect(probe.connect_ex(("127.0.0.1", int(server["address"].rpartition(":")[2]))) != 0, True, "it has ended")
