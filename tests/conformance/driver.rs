@@ -14,7 +14,7 @@ use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
 use thalweg_client::trace::opentelemetry::{Context, global};
 use thalweg_client::{
     Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
-    DeliveryError, Header, Isolation, NewTopic, Offset, OffsetReset, PartitionId, ProducerConfig,
+    DeliveryError, ErrorCode, Header, Isolation, NewTopic, Offset, OffsetReset, PartitionId, ProducerConfig,
     ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token,
     TransactionError, TransactionalProducer, trace,
 };
@@ -220,7 +220,11 @@ impl Driver {
             let record = tokio::select! {
                 biased;
                 _ = &mut stop => return Ok(consumer.close().await?),
-                record = consumer.next() => record?,
+                record = consumer.next() => match record {
+                    // The process was frozen for longer than `max_poll_interval`. The next call joins again.
+                    Err(error) if error.code() == Some(ErrorCode::UnknownMember) => continue,
+                    other => other?,
+                },
             };
             if let Err(failure) = self.retry(&record).await {
                 // Otherwise `close` commits the record.
