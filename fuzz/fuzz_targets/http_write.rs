@@ -7,6 +7,8 @@ fuzz_target!(|data: &[u8]| {
     let mut parts = data.splitn(2, |byte| *byte == b'\n');
     let (query, body) = (String::from_utf8_lossy(parts.next().unwrap_or_default()), parts.next().unwrap_or_default());
     thalweg_http::check_write(&query, body);
-    thalweg_http::check_write("input=json", body);
+    for input in ["input=json", "input=values", "input=array", "copy_header=*"] {
+        thalweg_http::check_write(input, body);
+    }
     assert!(thalweg_http::check_write("", body), "any bytes are a value");
 });

@@ -6,6 +6,8 @@ pub mod codec;
 pub mod convert;
 pub mod error;
 pub mod features;
+mod header;
+mod lag;
 mod reply;
 pub mod scan;
 mod secrets;

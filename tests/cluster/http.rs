@@ -1,5 +1,8 @@
 //! The HTTP API and gRPC-Web. `scripts/check-console` tries the page in a browser.
 
+mod reading;
+mod senders;
+
 use crate::harness::{Api, Cluster, Dev, Setup, Transactional, free_ports, within};
 use serde_json::{Value, json};
 use thalweg_proto::v1;
@@ -57,8 +60,11 @@ impl Web {
 /// Starts `dev` with the topic `t`, which has two partitions.
 async fn start() -> (Dev, Web) {
     let web = Web::free();
-    let variables =
-        vec![("THALWEG_HTTP_LISTEN", web.0.clone()), ("THALWEG_HTTP_HOST", "console.example".to_owned())];
+    let variables = vec![
+        ("THALWEG_HTTP_LISTEN", web.0.clone()),
+        ("THALWEG_HTTP_HOST", "console.example".to_owned()),
+        ("THALWEG_HTTP_ALLOW_ORIGIN", "https://shop.example".to_owned()),
+    ];
     let dev = Dev::start_with_variables(variables);
     let created =
         web.call("PUT /topics/t", &[], r#"{"partitions": 2, "configs": {"max.message.bytes": 2000}}"#).await;
@@ -128,12 +134,20 @@ async fn errors_have_a_status_a_code_and_a_remedy() {
         ("POST /topics/t/records?partition=2", "a: b", "v", 404, "UNKNOWN_PARTITION"),
         ("POST /topics/t/records", "a: b", large.as_str(), 413, "MESSAGE_TOO_LARGE"),
         ("POST /topics/t/records", "content-length: 99999999999", "", 413, "MESSAGE_TOO_LARGE"),
-        ("POST /topics/t/records", "content-encoding: gzip", "v", 415, "INVALID_REQUEST"),
+        ("POST /topics/t/records", "content-encoding: br", "v", 415, "INVALID_REQUEST"),
+        ("POST /topics/t/records", "content-encoding: gzip", "v", 400, "INVALID_REQUEST"),
+        ("GET /topics/t/records?from=0:9", "a: b", "", 400, "OFFSET_OUT_OF_RANGE"),
+        ("GET /topics/t/records?from=2:0", "a: b", "", 400, "INVALID_REQUEST"),
+        ("GET /topics/t/records?filter=key%3D%22", "a: b", "", 400, "INVALID_REQUEST"),
+        ("POST /topics/missing/records?input=array", "a: b", "[]", 404, "UNKNOWN_TOPIC"),
+        ("GET /topics/missing", "a: b", "", 404, "UNKNOWN_TOPIC"),
+        ("DELETE /topics/missing", "a: b", "", 404, "UNKNOWN_TOPIC"),
+        ("GET /groups/missing", "a: b", "", 404, "UNKNOWN_GROUP"),
         ("POST /topics/t/records", JSON_LINES, "{\"value\":\"v\"}\nnot JSON", 400, "INVALID_REQUEST"),
         ("PUT /topics/t", "a: b", "", 409, "TOPIC_ALREADY_EXISTS"),
         ("PUT /topics/a%20b", "a: b", "", 400, "INVALID_TOPIC_NAME"),
         ("PUT /topics/u", "a: b", r#"{"partition": 3}"#, 400, "INVALID_REQUEST"),
-        ("DELETE /topics/t", "a: b", "", 405, "INVALID_REQUEST"),
+        ("POST /topics/t", "a: b", "", 405, "INVALID_REQUEST"),
         ("GET /other", "a: b", "", 404, "INVALID_REQUEST"),
     ] {
         let answer = web.call(line, &[header], body).await;
@@ -214,13 +228,20 @@ async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
             .filter(|(name, _)| *name != "parameters")
             .map(move |method| (path, method))
     }));
-    assert_eq!(operations.len(), 4);
+    assert_eq!(operations.len(), 8);
     for (path, (method, operation)) in operations {
         let line = format!("{} {}?unknown", method.to_uppercase(), path.replace("{topic}", "t"));
         let message = web.call(&line, &[], "").await.json()["error"]["message"].as_str().unwrap().to_owned();
-        let mut known = Vec::from_iter(message.split_once("known ones are ").unwrap().1.split(", "));
+        let mut known =
+            Vec::from_iter(message.split("known ones are ").skip(1).flat_map(|names| names.split(", ")));
+        assert!(message.starts_with("unknown parameter"), "{line}: {message}");
         let mut named = Vec::from_iter(
-            operation["parameters"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap()),
+            operation["parameters"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter(|one| one["in"] == "query")
+                .map(|one| one["name"].as_str().unwrap()),
         );
         known.sort_unstable();
         named.sort_unstable();
@@ -299,6 +320,26 @@ async fn one_broker_answers_for_all_also_while_another_is_down() {
         (503, &json!(2), &json!(true)),
         "{json}"
     );
+
+    // Records without a key avoid the offline partition, and its figures are unknown.
+    for _ in 0..20 {
+        assert_eq!(web.call("POST /topics/t/records", &[], "event").await.status, 200);
+    }
+    cluster.cli_at(3, &["produce", "t", "--batch-size", "70"]).input("event\n".repeat(50)).run().ok();
+    let states = web.call("GET /topics/t", &[], "").await.json()["partition_states"].take();
+    let ends =
+        Vec::from_iter(states.as_array().unwrap().iter().filter_map(|state| state["next_offset"].as_i64()));
+    assert_eq!((ends.len(), ends.iter().sum::<i64>()), (2, 74), "{states}");
+    let usage = cluster.cli_at(3, &["topic", "usage", "-o", "json"]).run().ok().text();
+    assert_eq!(serde_json::from_str::<Value>(&usage).unwrap()[0]["offsets"], Value::Null);
+    let ranges = (0..3).map(|partition| v1::SearchRange { partition, ..Default::default() }).collect();
+    let search =
+        v1::SearchRequest { topic: "t".into(), ranges, filter: "value=v".into(), ..Default::default() };
+    let found: v1::SearchResponse = web.grpc("ConsumerService/Search", &[], search).await.unwrap();
+    let mut outcomes =
+        Vec::from_iter(found.results.iter().map(|result| (result.error.is_some(), result.records.len())));
+    outcomes.sort_unstable();
+    assert_eq!(outcomes, [(false, 2), (false, 2), (true, 0)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -313,4 +354,68 @@ async fn slow_small_uploads_do_not_hold_up_a_large_one() {
     }
     let answer = web.call("POST /topics/t/records?input=lines", &[], "a line\n".repeat(20_000)).await;
     assert_eq!((answer.status, &answer.json()["written"]), (200, &json!(20_000)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_allowed_page_may_use_the_api_but_not_the_login() {
+    let (_dev, web) = start().await;
+    let shop = [
+        "origin: https://shop.example",
+        "sec-fetch-site: cross-site",
+        "access-control-request-headers: authorization",
+    ];
+    for (line, status) in [
+        ("OPTIONS /topics/t/records", 204),
+        ("POST /topics/t/records", 200),
+        ("GET /topics/missing", 404),
+        ("POST /session", 403),
+    ] {
+        let answer = web.call(line, &shop, "").await;
+        assert_eq!(
+            (answer.status, answer.header("access-control-allow-origin")),
+            (status, Some("https://shop.example"))
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topics_and_groups_are_described_as_in_the_command_line() {
+    let (dev, web) = start().await;
+    web.call("POST /topics/t/records?input=lines&partition=0", &[], "a\nb\nc").await;
+    let topic = web.call("GET /topics/t", &[], "").await;
+    let (first, configs) = (&topic.json()["partition_states"][0], &topic.json()["configs"]);
+    assert_eq!((&first["next_offset"], &configs["max.message.bytes"]), (&json!(3), &json!("2000")));
+    let head = web.call("HEAD /topics/t", &[], "").await;
+    assert_eq!(
+        (head.status, head.body.len(), head.header("content-length")),
+        (200, 0, topic.header("content-length"))
+    );
+    assert_eq!(web.call("HEAD /topics/t/records?follow", &[], "").await.status, 200);
+
+    let reset_to = async |offset| {
+        let offsets = vec![v1::NewOffset { topic: "t".into(), partition: 0, offset }];
+        let to = Some(v1::reset_offsets_request::To::Offsets(v1::NewOffsets { offsets }));
+        let request = v1::ResetOffsetsRequest { group_id: "a/b".into(), to, ..Default::default() };
+        web.grpc::<v1::ResetOffsetsResponse>("GroupService/ResetOffsets", &[], request).await.unwrap();
+    };
+    let lag = async || {
+        let described = web.call("GET /groups/a%2Fb", &[], "").await.json();
+        let printed: Value =
+            serde_json::from_str(&dev.cli(&["group", "describe", "a/b", "-o", "json"]).run().ok().text())
+                .unwrap();
+        for field in ["lag", "uncommitted", "state"] {
+            assert_eq!(described[field], printed[field], "{field}");
+        }
+        assert_eq!(web.call("GET /groups", &[], "").await.json()["groups"][0]["lag"], described["lag"]);
+        (described["lag"].as_i64(), described["uncommitted"][0]["records"].as_i64())
+    };
+    reset_to(3).await;
+    assert_eq!(lag().await, (Some(0), None));
+    web.call("POST /topics/t/records?partition=1", &[], "never committed").await;
+    assert_eq!(lag().await, (None, Some(1)));
+    reset_to(1).await;
+    assert_eq!(lag().await, (Some(2), Some(1)));
+
+    assert_eq!(web.call("DELETE /topics/t", &[], "").await.status, 200);
+    assert_eq!(web.call("HEAD /topics/t", &[], "").await.status, 404);
 }

@@ -274,7 +274,7 @@ fn a_call_from_any_language(traced: &Traced) {
         call.metadata_mut().insert("traceparent", "00-nonsense".parse().unwrap());
         within("Produce", api.producer.clone().produce(call)).await.unwrap();
         let value = Some(INSIDE.traceparent().into_bytes().into());
-        let header = v1::Header { key: "traceparent".to_owned(), value };
+        let header = v1::Header::new(b"traceparent", value);
         within("Produce", api.producer.clone().produce(request(vec![header]))).await.unwrap();
     });
     let wanted = way("any");

@@ -2242,7 +2242,9 @@ type DescribeCallerResponse struct {
 	// Its roles, without `role:`.
 	Roles []string `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
 	// Whether it is a super user of this broker.
-	IsSuperUser   bool `protobuf:"varint,3,opt,name=is_super_user,json=isSuperUser,proto3" json:"is_super_user,omitempty"`
+	IsSuperUser bool `protobuf:"varint,3,opt,name=is_super_user,json=isSuperUser,proto3" json:"is_super_user,omitempty"`
+	// The time until its credential expires, in milliseconds. Absent: never.
+	ExpiresInMs   *uint64 `protobuf:"varint,4,opt,name=expires_in_ms,json=expiresInMs,proto3,oneof" json:"expires_in_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2296,6 +2298,13 @@ func (x *DescribeCallerResponse) GetIsSuperUser() bool {
 		return x.IsSuperUser
 	}
 	return false
+}
+
+func (x *DescribeCallerResponse) GetExpiresInMs() uint64 {
+	if x != nil && x.ExpiresInMs != nil {
+		return *x.ExpiresInMs
+	}
+	return 0
 }
 
 var File_thalweg_v1_access_proto protoreflect.FileDescriptor
@@ -2413,11 +2422,13 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.thalweg.v1.AccessRuleR\x04rule\x12\"\n" +
 	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser\"\x17\n" +
-	"\x15DescribeCallerRequest\"p\n" +
+	"\x15DescribeCallerRequest\"\xab\x01\n" +
 	"\x16DescribeCallerResponse\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12\"\n" +
-	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser*\xae\x03\n" +
+	"\ris_super_user\x18\x03 \x01(\bR\visSuperUser\x12'\n" +
+	"\rexpires_in_ms\x18\x04 \x01(\x04H\x00R\vexpiresInMs\x88\x01\x01B\x10\n" +
+	"\x0e_expires_in_ms*\xae\x03\n" +
 	"\x0fAccessOperation\x12 \n" +
 	"\x1cACCESS_OPERATION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ACCESS_OPERATION_ALL\x10\x01\x12\x19\n" +
@@ -2598,6 +2609,7 @@ func file_thalweg_v1_access_proto_init() {
 	file_thalweg_v1_access_proto_msgTypes[1].OneofWrappers = []any{}
 	file_thalweg_v1_access_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_access_proto_msgTypes[14].OneofWrappers = []any{}
+	file_thalweg_v1_access_proto_msgTypes[39].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

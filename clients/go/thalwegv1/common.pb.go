@@ -871,7 +871,10 @@ type Header struct {
 	// replacement characters stand for the invalid bytes.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The header's value. Absent: null, as in Kafka.
-	Value         []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// The bytes of a key that is not UTF-8; else empty. A write stores them if `key` is their text, so a header
+	// that was read is written again exactly.
+	RawKey        []byte `protobuf:"bytes,3,opt,name=raw_key,json=rawKey,proto3" json:"raw_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -916,6 +919,13 @@ func (x *Header) GetKey() string {
 func (x *Header) GetValue() []byte {
 	if x != nil {
 		return x.Value
+	}
+	return nil
+}
+
+func (x *Header) GetRawKey() []byte {
+	if x != nil {
+		return x.RawKey
 	}
 	return nil
 }
@@ -1088,10 +1098,11 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x12 \n" +
 	"\tparted_at\x18\x04 \x01(\x03H\x00R\bpartedAt\x88\x01\x01B\f\n" +
 	"\n" +
-	"_parted_at\"?\n" +
+	"_parted_at\"X\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
-	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
+	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x17\n" +
+	"\araw_key\x18\x03 \x01(\fR\x06rawKeyB\b\n" +
 	"\x06_value\"\x8d\x02\n" +
 	"\x06Record\x12\x15\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +

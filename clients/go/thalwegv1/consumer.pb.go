@@ -150,6 +150,10 @@ const (
 	OffsetSpec_OFFSET_SPEC_TIMESTAMP OffsetSpec = 3
 	// The record with the largest timestamp.
 	OffsetSpec_OFFSET_SPEC_MAX_TIMESTAMP OffsetSpec = 4
+	// The first offset from `from_offset` on that may have a record for the reader: the one behind the markers of
+	// transactions and, with read_committed, behind aborted records. -1 if the reader has nothing to read. At most
+	// 100 partitions of a request may have this spec.
+	OffsetSpec_OFFSET_SPEC_NEXT_RECORD OffsetSpec = 5
 )
 
 // Enum value maps for OffsetSpec.
@@ -160,6 +164,7 @@ var (
 		2: "OFFSET_SPEC_EARLIEST",
 		3: "OFFSET_SPEC_TIMESTAMP",
 		4: "OFFSET_SPEC_MAX_TIMESTAMP",
+		5: "OFFSET_SPEC_NEXT_RECORD",
 	}
 	OffsetSpec_value = map[string]int32{
 		"OFFSET_SPEC_UNSPECIFIED":   0,
@@ -167,6 +172,7 @@ var (
 		"OFFSET_SPEC_EARLIEST":      2,
 		"OFFSET_SPEC_TIMESTAMP":     3,
 		"OFFSET_SPEC_MAX_TIMESTAMP": 4,
+		"OFFSET_SPEC_NEXT_RECORD":   5,
 	}
 )
 
@@ -195,6 +201,63 @@ func (x OffsetSpec) Number() protoreflect.EnumNumber {
 // Deprecated: Use OffsetSpec.Descriptor instead.
 func (OffsetSpec) EnumDescriptor() ([]byte, []int) {
 	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{2}
+}
+
+// What has become of a record's transaction.
+type RecordOutcome int32
+
+const (
+	// The record belongs to no transaction.
+	RecordOutcome_RECORD_OUTCOME_UNSPECIFIED RecordOutcome = 0
+	// The transaction is committed.
+	RecordOutcome_RECORD_OUTCOME_COMMITTED RecordOutcome = 1
+	// The transaction is aborted.
+	RecordOutcome_RECORD_OUTCOME_ABORTED RecordOutcome = 2
+	// The transaction is open, or an earlier one of the partition is.
+	RecordOutcome_RECORD_OUTCOME_PENDING RecordOutcome = 3
+)
+
+// Enum value maps for RecordOutcome.
+var (
+	RecordOutcome_name = map[int32]string{
+		0: "RECORD_OUTCOME_UNSPECIFIED",
+		1: "RECORD_OUTCOME_COMMITTED",
+		2: "RECORD_OUTCOME_ABORTED",
+		3: "RECORD_OUTCOME_PENDING",
+	}
+	RecordOutcome_value = map[string]int32{
+		"RECORD_OUTCOME_UNSPECIFIED": 0,
+		"RECORD_OUTCOME_COMMITTED":   1,
+		"RECORD_OUTCOME_ABORTED":     2,
+		"RECORD_OUTCOME_PENDING":     3,
+	}
+)
+
+func (x RecordOutcome) Enum() *RecordOutcome {
+	p := new(RecordOutcome)
+	*p = x
+	return p
+}
+
+func (x RecordOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RecordOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_consumer_proto_enumTypes[3].Descriptor()
+}
+
+func (RecordOutcome) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_consumer_proto_enumTypes[3]
+}
+
+func (x RecordOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RecordOutcome.Descriptor instead.
+func (RecordOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{3}
 }
 
 // One long poll.
@@ -1268,6 +1331,12 @@ type TailRequest struct {
 	UntilEnd bool `protobuf:"varint,7,opt,name=until_end,json=untilEnd,proto3" json:"until_end,omitempty"`
 	// Which records are returned. Default: read_uncommitted.
 	IsolationLevel IsolationLevel `protobuf:"varint,8,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
+	// The start offsets of single partitions. The others start at `start`. Records that were deleted since are
+	// reported in `skipped`.
+	Position *TailPosition `protobuf:"bytes,9,opt,name=position,proto3" json:"position,omitempty"`
+	// Whether the first message has only `position`. The stream then fails if the topic is deleted, so that all
+	// its offsets belong to one topic.
+	ReportPosition bool `protobuf:"varint,10,opt,name=report_position,json=reportPosition,proto3" json:"report_position,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1358,24 +1427,95 @@ func (x *TailRequest) GetIsolationLevel() IsolationLevel {
 	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
 }
 
+func (x *TailRequest) GetPosition() *TailPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *TailRequest) GetReportPosition() bool {
+	if x != nil {
+		return x.ReportPosition
+	}
+	return false
+}
+
+// Where a reader is in a topic.
+type TailPosition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next offset of each partition.
+	Offsets map[int32]int64 `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The topic's id, 16 bytes. If the topic has another id now, it is read from its beginning. Empty: not checked.
+	TopicId       []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TailPosition) Reset() {
+	*x = TailPosition{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TailPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TailPosition) ProtoMessage() {}
+
+func (x *TailPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TailPosition.ProtoReflect.Descriptor instead.
+func (*TailPosition) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TailPosition) GetOffsets() map[int32]int64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *TailPosition) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
 // Records of one partition, in order.
 type TailResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The records. Never empty.
+	// The records. Empty only with `position`.
 	Records []*Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// The offset that the next committed record will get.
 	HighWatermark int64 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
 	// Records that were deleted before they were read, directly before these records.
-	Skipped       *SkippedRecords `protobuf:"bytes,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped *SkippedRecords `protobuf:"bytes,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// With `report_position`, in the first message: where the stream starts.
+	Position      *TailPosition `protobuf:"bytes,5,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[14]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1527,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[14]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1540,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TailResponse) GetPartition() int32 {
@@ -1431,6 +1571,13 @@ func (x *TailResponse) GetSkipped() *SkippedRecords {
 	return nil
 }
 
+func (x *TailResponse) GetPosition() *TailPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
 // The partitions whose offsets are requested.
 type ListOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1446,7 +1593,7 @@ type ListOffsetsRequest struct {
 
 func (x *ListOffsetsRequest) Reset() {
 	*x = ListOffsetsRequest{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[15]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1605,7 @@ func (x *ListOffsetsRequest) String() string {
 func (*ListOffsetsRequest) ProtoMessage() {}
 
 func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[15]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1618,7 @@ func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ListOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListOffsetsRequest) GetPartitions() []*ListOffsetsPartition {
@@ -1511,14 +1658,16 @@ type ListOffsetsPartition struct {
 	// the caller already knows. Default: not checked.
 	MinLeaderEpoch *int32 `protobuf:"varint,5,opt,name=min_leader_epoch,json=minLeaderEpoch,proto3,oneof" json:"min_leader_epoch,omitempty"`
 	// See FetchPartition.topic_id.
-	TopicId       []byte `protobuf:"bytes,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId []byte `protobuf:"bytes,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Where to begin. Only with OFFSET_SPEC_NEXT_RECORD.
+	FromOffset    int64 `protobuf:"varint,7,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListOffsetsPartition) Reset() {
 	*x = ListOffsetsPartition{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[16]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1530,7 +1679,7 @@ func (x *ListOffsetsPartition) String() string {
 func (*ListOffsetsPartition) ProtoMessage() {}
 
 func (x *ListOffsetsPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[16]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1543,7 +1692,7 @@ func (x *ListOffsetsPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsPartition.ProtoReflect.Descriptor instead.
 func (*ListOffsetsPartition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListOffsetsPartition) GetTopic() string {
@@ -1588,6 +1737,13 @@ func (x *ListOffsetsPartition) GetTopicId() []byte {
 	return nil
 }
 
+func (x *ListOffsetsPartition) GetFromOffset() int64 {
+	if x != nil {
+		return x.FromOffset
+	}
+	return 0
+}
+
 // The offsets, in the order of the request.
 type ListOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1599,7 +1755,7 @@ type ListOffsetsResponse struct {
 
 func (x *ListOffsetsResponse) Reset() {
 	*x = ListOffsetsResponse{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[17]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1767,7 @@ func (x *ListOffsetsResponse) String() string {
 func (*ListOffsetsResponse) ProtoMessage() {}
 
 func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[17]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1780,7 @@ func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListOffsetsResponse) GetResults() []*ListOffsetsResult {
@@ -1659,7 +1815,7 @@ type ListOffsetsResult struct {
 
 func (x *ListOffsetsResult) Reset() {
 	*x = ListOffsetsResult{}
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[18]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1827,7 @@ func (x *ListOffsetsResult) String() string {
 func (*ListOffsetsResult) ProtoMessage() {}
 
 func (x *ListOffsetsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_consumer_proto_msgTypes[18]
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1840,7 @@ func (x *ListOffsetsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResult.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListOffsetsResult) GetTopic() string {
@@ -1741,6 +1897,399 @@ func (x *ListOffsetsResult) GetLogBytes() int64 {
 		return *x.LogBytes
 	}
 	return 0
+}
+
+// One step of a search.
+type SearchRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// See FetchPartition.topic_id.
+	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// What to search. From 1 to 10,000 ranges.
+	Ranges []*SearchRange `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// The filter, as for `thalweg consume --filter`. At most 1,024 bytes. Empty: all records match.
+	Filter string `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Whether to begin at the end of each range.
+	Backwards bool `protobuf:"varint,5,opt,name=backwards,proto3" json:"backwards,omitempty"`
+	// Which records are searched. Default: read_uncommitted.
+	IsolationLevel IsolationLevel `protobuf:"varint,6,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
+	// The most records from each range. Default 100; at most 10,000.
+	MaxRecords *uint32 `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3,oneof" json:"max_records,omitempty"`
+	// The maximum size of the records in the response, in bytes. Default 2.5 MiB; at most 8 MiB. The first record is
+	// returned even if it is larger.
+	MaxBytes *uint32 `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
+	// The search stops after about this many bytes of stored batches. Default 256 MiB; at most 1 GiB.
+	MaxSearchedBytes *uint32 `protobuf:"varint,9,opt,name=max_searched_bytes,json=maxSearchedBytes,proto3,oneof" json:"max_searched_bytes,omitempty"`
+	// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
+	MaxTimeMs     *uint32 `protobuf:"varint,10,opt,name=max_time_ms,json=maxTimeMs,proto3,oneof" json:"max_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchRequest) Reset() {
+	*x = SearchRequest{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchRequest) ProtoMessage() {}
+
+func (x *SearchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
+func (*SearchRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *SearchRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *SearchRequest) GetRanges() []*SearchRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *SearchRequest) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
+func (x *SearchRequest) GetBackwards() bool {
+	if x != nil {
+		return x.Backwards
+	}
+	return false
+}
+
+func (x *SearchRequest) GetIsolationLevel() IsolationLevel {
+	if x != nil {
+		return x.IsolationLevel
+	}
+	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
+}
+
+func (x *SearchRequest) GetMaxRecords() uint32 {
+	if x != nil && x.MaxRecords != nil {
+		return *x.MaxRecords
+	}
+	return 0
+}
+
+func (x *SearchRequest) GetMaxBytes() uint32 {
+	if x != nil && x.MaxBytes != nil {
+		return *x.MaxBytes
+	}
+	return 0
+}
+
+func (x *SearchRequest) GetMaxSearchedBytes() uint32 {
+	if x != nil && x.MaxSearchedBytes != nil {
+		return *x.MaxSearchedBytes
+	}
+	return 0
+}
+
+func (x *SearchRequest) GetMaxTimeMs() uint32 {
+	if x != nil && x.MaxTimeMs != nil {
+		return *x.MaxTimeMs
+	}
+	return 0
+}
+
+// Offsets of one partition.
+type SearchRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The partition.
+	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first offset.
+	FirstOffset int64 `protobuf:"varint,2,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// The offset after the last one. Absent: the partition's end.
+	EndOffset     *int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchRange) Reset() {
+	*x = SearchRange{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchRange) ProtoMessage() {}
+
+func (x *SearchRange) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchRange.ProtoReflect.Descriptor instead.
+func (*SearchRange) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SearchRange) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SearchRange) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *SearchRange) GetEndOffset() int64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
+	}
+	return 0
+}
+
+// The result of one step of a search.
+type SearchResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One entry for each range, in the order of the request.
+	Results []*SearchResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// The bytes of the stored batches that were read.
+	SearchedBytes uint64 `protobuf:"varint,2,opt,name=searched_bytes,json=searchedBytes,proto3" json:"searched_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchResponse) Reset() {
+	*x = SearchResponse{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchResponse) ProtoMessage() {}
+
+func (x *SearchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
+func (*SearchResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SearchResponse) GetResults() []*SearchResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *SearchResponse) GetSearchedBytes() uint64 {
+	if x != nil {
+		return x.SearchedBytes
+	}
+	return 0
+}
+
+// What was found in one range.
+type SearchResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The matches, in the order of the search.
+	Records []*FoundRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// What is not searched yet. The range is done when `first_offset` has reached `end_offset`.
+	Rest *SearchRange `protobuf:"bytes,2,opt,name=rest,proto3" json:"rest,omitempty"`
+	// The end of the range, or that of the partition if it is lower. Absent: the range was not begun.
+	EndOffset *int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// The timestamp of the last record that was searched, in milliseconds since the Unix epoch.
+	ReachedTimestampMs *int64 `protobuf:"varint,4,opt,name=reached_timestamp_ms,json=reachedTimestampMs,proto3,oneof" json:"reached_timestamp_ms,omitempty"`
+	// The number of offsets at the start of the range that are deleted. They are not in `rest`.
+	DeletedOffsets int64 `protobuf:"varint,5,opt,name=deleted_offsets,json=deletedOffsets,proto3" json:"deleted_offsets,omitempty"`
+	// Why the search has stopped at `rest`.
+	Error         *Error `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchResult) Reset() {
+	*x = SearchResult{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchResult) ProtoMessage() {}
+
+func (x *SearchResult) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchResult.ProtoReflect.Descriptor instead.
+func (*SearchResult) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *SearchResult) GetRecords() []*FoundRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *SearchResult) GetRest() *SearchRange {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
+}
+
+func (x *SearchResult) GetEndOffset() int64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
+	}
+	return 0
+}
+
+func (x *SearchResult) GetReachedTimestampMs() int64 {
+	if x != nil && x.ReachedTimestampMs != nil {
+		return *x.ReachedTimestampMs
+	}
+	return 0
+}
+
+func (x *SearchResult) GetDeletedOffsets() int64 {
+	if x != nil {
+		return x.DeletedOffsets
+	}
+	return 0
+}
+
+func (x *SearchResult) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+// A record that matches.
+type FoundRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record.
+	Record *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	// Whether it counts for readers of committed records.
+	Outcome       RecordOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=thalweg.v1.RecordOutcome" json:"outcome,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoundRecord) Reset() {
+	*x = FoundRecord{}
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoundRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoundRecord) ProtoMessage() {}
+
+func (x *FoundRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_consumer_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoundRecord.ProtoReflect.Descriptor instead.
+func (*FoundRecord) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_consumer_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *FoundRecord) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *FoundRecord) GetOutcome() RecordOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return RecordOutcome_RECORD_OUTCOME_UNSPECIFIED
 }
 
 var File_thalweg_v1_consumer_proto protoreflect.FileDescriptor
@@ -1841,7 +2390,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"\b_records\"D\n" +
 	"\x13FetchStreamResponse\x12-\n" +
-	"\x04data\x18\x01 \x01(\v2\x19.thalweg.v1.PartitionDataR\x04data\"\xae\x02\n" +
+	"\x04data\x18\x01 \x01(\v2\x19.thalweg.v1.PartitionDataR\x04data\"\x8d\x03\n" +
 	"\vTailRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -1853,25 +2402,37 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\vmax_records\x18\x06 \x01(\x04R\n" +
 	"maxRecords\x12\x1b\n" +
 	"\tuntil_end\x18\a \x01(\bR\buntilEnd\x12C\n" +
-	"\x0fisolation_level\x18\b \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\"\xb7\x01\n" +
+	"\x0fisolation_level\x18\b \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\x124\n" +
+	"\bposition\x18\t \x01(\v2\x18.thalweg.v1.TailPositionR\bposition\x12'\n" +
+	"\x0freport_position\x18\n" +
+	" \x01(\bR\x0ereportPosition\"\xa6\x01\n" +
+	"\fTailPosition\x12?\n" +
+	"\aoffsets\x18\x01 \x03(\v2%.thalweg.v1.TailPosition.OffsetsEntryR\aoffsets\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\x1a:\n" +
+	"\fOffsetsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xed\x01\n" +
 	"\fTailResponse\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.thalweg.v1.RecordR\arecords\x12%\n" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x03R\rhighWatermark\x124\n" +
-	"\askipped\x18\x04 \x01(\v2\x1a.thalweg.v1.SkippedRecordsR\askipped\"\xca\x01\n" +
+	"\askipped\x18\x04 \x01(\v2\x1a.thalweg.v1.SkippedRecordsR\askipped\x124\n" +
+	"\bposition\x18\x05 \x01(\v2\x18.thalweg.v1.TailPositionR\bposition\"\xca\x01\n" +
 	"\x12ListOffsetsRequest\x12@\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2 .thalweg.v1.ListOffsetsPartitionR\n" +
 	"partitions\x12C\n" +
 	"\x0fisolation_level\x18\x02 \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\x12-\n" +
-	"\arouting\x18\x03 \x01(\x0e2\x13.thalweg.v1.RoutingR\arouting\"\xf8\x01\n" +
+	"\arouting\x18\x03 \x01(\x0e2\x13.thalweg.v1.RoutingR\arouting\"\x99\x02\n" +
 	"\x14ListOffsetsPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12*\n" +
 	"\x04spec\x18\x03 \x01(\x0e2\x16.thalweg.v1.OffsetSpecR\x04spec\x12!\n" +
 	"\ftimestamp_ms\x18\x04 \x01(\x03R\vtimestampMs\x12-\n" +
 	"\x10min_leader_epoch\x18\x05 \x01(\x05H\x00R\x0eminLeaderEpoch\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\fR\atopicIdB\x13\n" +
+	"\btopic_id\x18\x06 \x01(\fR\atopicId\x12\x1f\n" +
+	"\vfrom_offset\x18\a \x01(\x03R\n" +
+	"fromOffsetB\x13\n" +
 	"\x11_min_leader_epoch\"N\n" +
 	"\x13ListOffsetsResponse\x127\n" +
 	"\aresults\x18\x01 \x03(\v2\x1d.thalweg.v1.ListOffsetsResultR\aresults\"\xc2\x02\n" +
@@ -1886,7 +2447,47 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tlog_bytes\x18\b \x01(\x03H\x01R\blogBytes\x88\x01\x01B\x13\n" +
 	"\x11_log_start_offsetB\f\n" +
 	"\n" +
-	"_log_bytes*c\n" +
+	"_log_bytes\"\xd1\x03\n" +
+	"\rSearchRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12/\n" +
+	"\x06ranges\x18\x03 \x03(\v2\x17.thalweg.v1.SearchRangeR\x06ranges\x12\x16\n" +
+	"\x06filter\x18\x04 \x01(\tR\x06filter\x12\x1c\n" +
+	"\tbackwards\x18\x05 \x01(\bR\tbackwards\x12C\n" +
+	"\x0fisolation_level\x18\x06 \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\x12$\n" +
+	"\vmax_records\x18\a \x01(\rH\x00R\n" +
+	"maxRecords\x88\x01\x01\x12 \n" +
+	"\tmax_bytes\x18\b \x01(\rH\x01R\bmaxBytes\x88\x01\x01\x121\n" +
+	"\x12max_searched_bytes\x18\t \x01(\rH\x02R\x10maxSearchedBytes\x88\x01\x01\x12#\n" +
+	"\vmax_time_ms\x18\n" +
+	" \x01(\rH\x03R\tmaxTimeMs\x88\x01\x01B\x0e\n" +
+	"\f_max_recordsB\f\n" +
+	"\n" +
+	"_max_bytesB\x15\n" +
+	"\x13_max_searched_bytesB\x0e\n" +
+	"\f_max_time_ms\"\x81\x01\n" +
+	"\vSearchRange\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
+	"\ffirst_offset\x18\x02 \x01(\x03R\vfirstOffset\x12\"\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
+	"\v_end_offset\"k\n" +
+	"\x0eSearchResponse\x122\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.SearchResultR\aresults\x12%\n" +
+	"\x0esearched_bytes\x18\x02 \x01(\x04R\rsearchedBytes\"\xc3\x02\n" +
+	"\fSearchResult\x121\n" +
+	"\arecords\x18\x01 \x03(\v2\x17.thalweg.v1.FoundRecordR\arecords\x12+\n" +
+	"\x04rest\x18\x02 \x01(\v2\x17.thalweg.v1.SearchRangeR\x04rest\x12\"\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x125\n" +
+	"\x14reached_timestamp_ms\x18\x04 \x01(\x03H\x01R\x12reachedTimestampMs\x88\x01\x01\x12'\n" +
+	"\x0fdeleted_offsets\x18\x05 \x01(\x03R\x0edeletedOffsets\x12'\n" +
+	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05errorB\r\n" +
+	"\v_end_offsetB\x17\n" +
+	"\x15_reached_timestamp_ms\"n\n" +
+	"\vFoundRecord\x12*\n" +
+	"\x06record\x18\x01 \x01(\v2\x12.thalweg.v1.RecordR\x06record\x123\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x19.thalweg.v1.RecordOutcomeR\aoutcome*c\n" +
 	"\fRecordFormat\x12\x1d\n" +
 	"\x19RECORD_FORMAT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15RECORD_FORMAT_RECORDS\x10\x01\x12\x19\n" +
@@ -1896,19 +2497,26 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x11TAIL_START_LATEST\x10\x01\x12\x17\n" +
 	"\x13TAIL_START_EARLIEST\x10\x02\x12\x15\n" +
 	"\x11TAIL_START_OFFSET\x10\x03\x12\x18\n" +
-	"\x14TAIL_START_TIMESTAMP\x10\x04*\x95\x01\n" +
+	"\x14TAIL_START_TIMESTAMP\x10\x04*\xb2\x01\n" +
 	"\n" +
 	"OffsetSpec\x12\x1b\n" +
 	"\x17OFFSET_SPEC_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12OFFSET_SPEC_LATEST\x10\x01\x12\x18\n" +
 	"\x14OFFSET_SPEC_EARLIEST\x10\x02\x12\x19\n" +
 	"\x15OFFSET_SPEC_TIMESTAMP\x10\x03\x12\x1d\n" +
-	"\x19OFFSET_SPEC_MAX_TIMESTAMP\x10\x042\xb0\x02\n" +
+	"\x19OFFSET_SPEC_MAX_TIMESTAMP\x10\x04\x12\x1b\n" +
+	"\x17OFFSET_SPEC_NEXT_RECORD\x10\x05*\x85\x01\n" +
+	"\rRecordOutcome\x12\x1e\n" +
+	"\x1aRECORD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18RECORD_OUTCOME_COMMITTED\x10\x01\x12\x1a\n" +
+	"\x16RECORD_OUTCOME_ABORTED\x10\x02\x12\x1a\n" +
+	"\x16RECORD_OUTCOME_PENDING\x10\x032\xf1\x02\n" +
 	"\x0fConsumerService\x12<\n" +
 	"\x05Fetch\x12\x18.thalweg.v1.FetchRequest\x1a\x19.thalweg.v1.FetchResponse\x12R\n" +
 	"\vFetchStream\x12\x1e.thalweg.v1.FetchStreamRequest\x1a\x1f.thalweg.v1.FetchStreamResponse(\x010\x01\x12;\n" +
 	"\x04Tail\x12\x17.thalweg.v1.TailRequest\x1a\x18.thalweg.v1.TailResponse0\x01\x12N\n" +
-	"\vListOffsets\x12\x1e.thalweg.v1.ListOffsetsRequest\x1a\x1f.thalweg.v1.ListOffsetsResponseBN\n" +
+	"\vListOffsets\x12\x1e.thalweg.v1.ListOffsetsRequest\x1a\x1f.thalweg.v1.ListOffsetsResponse\x12?\n" +
+	"\x06Search\x12\x19.thalweg.v1.SearchRequest\x1a\x1a.thalweg.v1.SearchResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -1923,79 +2531,100 @@ func file_thalweg_v1_consumer_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_consumer_proto_rawDescData
 }
 
-var file_thalweg_v1_consumer_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_thalweg_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_thalweg_v1_consumer_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_thalweg_v1_consumer_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_thalweg_v1_consumer_proto_goTypes = []any{
 	(RecordFormat)(0),            // 0: thalweg.v1.RecordFormat
 	(TailStart)(0),               // 1: thalweg.v1.TailStart
 	(OffsetSpec)(0),              // 2: thalweg.v1.OffsetSpec
-	(*FetchRequest)(nil),         // 3: thalweg.v1.FetchRequest
-	(*FetchPartition)(nil),       // 4: thalweg.v1.FetchPartition
-	(*FetchResponse)(nil),        // 5: thalweg.v1.FetchResponse
-	(*PartitionData)(nil),        // 6: thalweg.v1.PartitionData
-	(*SkippedRecords)(nil),       // 7: thalweg.v1.SkippedRecords
-	(*FetchStreamRequest)(nil),   // 8: thalweg.v1.FetchStreamRequest
-	(*FetchStreamStart)(nil),     // 9: thalweg.v1.FetchStreamStart
-	(*FetchStreamAssign)(nil),    // 10: thalweg.v1.FetchStreamAssign
-	(*FetchStreamPartition)(nil), // 11: thalweg.v1.FetchStreamPartition
-	(*FetchStreamUnassign)(nil),  // 12: thalweg.v1.FetchStreamUnassign
-	(*UnassignedPartition)(nil),  // 13: thalweg.v1.UnassignedPartition
-	(*FetchStreamCredit)(nil),    // 14: thalweg.v1.FetchStreamCredit
-	(*FetchStreamResponse)(nil),  // 15: thalweg.v1.FetchStreamResponse
-	(*TailRequest)(nil),          // 16: thalweg.v1.TailRequest
-	(*TailResponse)(nil),         // 17: thalweg.v1.TailResponse
-	(*ListOffsetsRequest)(nil),   // 18: thalweg.v1.ListOffsetsRequest
-	(*ListOffsetsPartition)(nil), // 19: thalweg.v1.ListOffsetsPartition
-	(*ListOffsetsResponse)(nil),  // 20: thalweg.v1.ListOffsetsResponse
-	(*ListOffsetsResult)(nil),    // 21: thalweg.v1.ListOffsetsResult
-	(IsolationLevel)(0),          // 22: thalweg.v1.IsolationLevel
-	(Routing)(0),                 // 23: thalweg.v1.Routing
-	(*Error)(nil),                // 24: thalweg.v1.Error
-	(*RecordSet)(nil),            // 25: thalweg.v1.RecordSet
-	(*Record)(nil),               // 26: thalweg.v1.Record
+	(RecordOutcome)(0),           // 3: thalweg.v1.RecordOutcome
+	(*FetchRequest)(nil),         // 4: thalweg.v1.FetchRequest
+	(*FetchPartition)(nil),       // 5: thalweg.v1.FetchPartition
+	(*FetchResponse)(nil),        // 6: thalweg.v1.FetchResponse
+	(*PartitionData)(nil),        // 7: thalweg.v1.PartitionData
+	(*SkippedRecords)(nil),       // 8: thalweg.v1.SkippedRecords
+	(*FetchStreamRequest)(nil),   // 9: thalweg.v1.FetchStreamRequest
+	(*FetchStreamStart)(nil),     // 10: thalweg.v1.FetchStreamStart
+	(*FetchStreamAssign)(nil),    // 11: thalweg.v1.FetchStreamAssign
+	(*FetchStreamPartition)(nil), // 12: thalweg.v1.FetchStreamPartition
+	(*FetchStreamUnassign)(nil),  // 13: thalweg.v1.FetchStreamUnassign
+	(*UnassignedPartition)(nil),  // 14: thalweg.v1.UnassignedPartition
+	(*FetchStreamCredit)(nil),    // 15: thalweg.v1.FetchStreamCredit
+	(*FetchStreamResponse)(nil),  // 16: thalweg.v1.FetchStreamResponse
+	(*TailRequest)(nil),          // 17: thalweg.v1.TailRequest
+	(*TailPosition)(nil),         // 18: thalweg.v1.TailPosition
+	(*TailResponse)(nil),         // 19: thalweg.v1.TailResponse
+	(*ListOffsetsRequest)(nil),   // 20: thalweg.v1.ListOffsetsRequest
+	(*ListOffsetsPartition)(nil), // 21: thalweg.v1.ListOffsetsPartition
+	(*ListOffsetsResponse)(nil),  // 22: thalweg.v1.ListOffsetsResponse
+	(*ListOffsetsResult)(nil),    // 23: thalweg.v1.ListOffsetsResult
+	(*SearchRequest)(nil),        // 24: thalweg.v1.SearchRequest
+	(*SearchRange)(nil),          // 25: thalweg.v1.SearchRange
+	(*SearchResponse)(nil),       // 26: thalweg.v1.SearchResponse
+	(*SearchResult)(nil),         // 27: thalweg.v1.SearchResult
+	(*FoundRecord)(nil),          // 28: thalweg.v1.FoundRecord
+	nil,                          // 29: thalweg.v1.TailPosition.OffsetsEntry
+	(IsolationLevel)(0),          // 30: thalweg.v1.IsolationLevel
+	(Routing)(0),                 // 31: thalweg.v1.Routing
+	(*Error)(nil),                // 32: thalweg.v1.Error
+	(*RecordSet)(nil),            // 33: thalweg.v1.RecordSet
+	(*Record)(nil),               // 34: thalweg.v1.Record
 }
 var file_thalweg_v1_consumer_proto_depIdxs = []int32{
-	4,  // 0: thalweg.v1.FetchRequest.partitions:type_name -> thalweg.v1.FetchPartition
-	22, // 1: thalweg.v1.FetchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	5,  // 0: thalweg.v1.FetchRequest.partitions:type_name -> thalweg.v1.FetchPartition
+	30, // 1: thalweg.v1.FetchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	0,  // 2: thalweg.v1.FetchRequest.format:type_name -> thalweg.v1.RecordFormat
-	23, // 3: thalweg.v1.FetchRequest.routing:type_name -> thalweg.v1.Routing
-	6,  // 4: thalweg.v1.FetchResponse.partitions:type_name -> thalweg.v1.PartitionData
-	24, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
-	25, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
-	7,  // 7: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
-	9,  // 8: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
-	10, // 9: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
-	12, // 10: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
-	14, // 11: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
+	31, // 3: thalweg.v1.FetchRequest.routing:type_name -> thalweg.v1.Routing
+	7,  // 4: thalweg.v1.FetchResponse.partitions:type_name -> thalweg.v1.PartitionData
+	32, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
+	33, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
+	8,  // 7: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
+	10, // 8: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
+	11, // 9: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
+	13, // 10: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
+	15, // 11: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
 	0,  // 12: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
-	22, // 13: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	23, // 14: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
-	11, // 15: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
-	13, // 16: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
-	6,  // 17: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
+	30, // 13: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	31, // 14: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
+	12, // 15: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
+	14, // 16: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
+	7,  // 17: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
 	1,  // 18: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
-	22, // 19: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	26, // 20: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
-	7,  // 21: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
-	19, // 22: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
-	22, // 23: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	23, // 24: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
-	2,  // 25: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
-	21, // 26: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
-	24, // 27: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
-	3,  // 28: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
-	8,  // 29: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
-	16, // 30: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
-	18, // 31: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
-	5,  // 32: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
-	15, // 33: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
-	17, // 34: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
-	20, // 35: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
-	32, // [32:36] is the sub-list for method output_type
-	28, // [28:32] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	30, // 19: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	18, // 20: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
+	29, // 21: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
+	34, // 22: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
+	8,  // 23: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	18, // 24: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
+	21, // 25: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
+	30, // 26: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	31, // 27: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
+	2,  // 28: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
+	23, // 29: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
+	32, // 30: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
+	25, // 31: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
+	30, // 32: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	27, // 33: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
+	28, // 34: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
+	25, // 35: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
+	32, // 36: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
+	34, // 37: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
+	3,  // 38: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
+	4,  // 39: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
+	9,  // 40: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
+	17, // 41: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
+	20, // 42: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
+	24, // 43: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
+	6,  // 44: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
+	16, // 45: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
+	19, // 46: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
+	22, // 47: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
+	26, // 48: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
+	44, // [44:49] is the sub-list for method output_type
+	39, // [39:44] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_consumer_proto_init() }
@@ -2019,15 +2648,18 @@ func file_thalweg_v1_consumer_proto_init() {
 	file_thalweg_v1_consumer_proto_msgTypes[6].OneofWrappers = []any{}
 	file_thalweg_v1_consumer_proto_msgTypes[8].OneofWrappers = []any{}
 	file_thalweg_v1_consumer_proto_msgTypes[11].OneofWrappers = []any{}
-	file_thalweg_v1_consumer_proto_msgTypes[16].OneofWrappers = []any{}
-	file_thalweg_v1_consumer_proto_msgTypes[18].OneofWrappers = []any{}
+	file_thalweg_v1_consumer_proto_msgTypes[17].OneofWrappers = []any{}
+	file_thalweg_v1_consumer_proto_msgTypes[19].OneofWrappers = []any{}
+	file_thalweg_v1_consumer_proto_msgTypes[20].OneofWrappers = []any{}
+	file_thalweg_v1_consumer_proto_msgTypes[21].OneofWrappers = []any{}
+	file_thalweg_v1_consumer_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_consumer_proto_rawDesc), len(file_thalweg_v1_consumer_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   19,
+			NumEnums:      4,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	ConsumerService_FetchStream_FullMethodName = "/thalweg.v1.ConsumerService/FetchStream"
 	ConsumerService_Tail_FullMethodName        = "/thalweg.v1.ConsumerService/Tail"
 	ConsumerService_ListOffsets_FullMethodName = "/thalweg.v1.ConsumerService/ListOffsets"
+	ConsumerService_Search_FullMethodName      = "/thalweg.v1.ConsumerService/Search"
 )
 
 // ConsumerServiceClient is the client API for ConsumerService service.
@@ -47,6 +48,10 @@ type ConsumerServiceClient interface {
 	Tail(ctx context.Context, in *TailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TailResponse], error)
 	// Returns the first offset, the latest offset, or the offset for a timestamp, of each partition.
 	ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error)
+	// Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+	// tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+	// Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+	Search(ctx context.Context, in *SearchRequest, opts ...grpc.CallOption) (*SearchResponse, error)
 }
 
 type consumerServiceClient struct {
@@ -109,6 +114,16 @@ func (c *consumerServiceClient) ListOffsets(ctx context.Context, in *ListOffsets
 	return out, nil
 }
 
+func (c *consumerServiceClient) Search(ctx context.Context, in *SearchRequest, opts ...grpc.CallOption) (*SearchResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchResponse)
+	err := c.cc.Invoke(ctx, ConsumerService_Search_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConsumerServiceServer is the server API for ConsumerService service.
 // All implementations must embed UnimplementedConsumerServiceServer
 // for forward compatibility.
@@ -131,6 +146,10 @@ type ConsumerServiceServer interface {
 	Tail(*TailRequest, grpc.ServerStreamingServer[TailResponse]) error
 	// Returns the first offset, the latest offset, or the offset for a timestamp, of each partition.
 	ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error)
+	// Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+	// tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+	// Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+	Search(context.Context, *SearchRequest) (*SearchResponse, error)
 	mustEmbedUnimplementedConsumerServiceServer()
 }
 
@@ -152,6 +171,9 @@ func (UnimplementedConsumerServiceServer) Tail(*TailRequest, grpc.ServerStreamin
 }
 func (UnimplementedConsumerServiceServer) ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListOffsets not implemented")
+}
+func (UnimplementedConsumerServiceServer) Search(context.Context, *SearchRequest) (*SearchResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Search not implemented")
 }
 func (UnimplementedConsumerServiceServer) mustEmbedUnimplementedConsumerServiceServer() {}
 func (UnimplementedConsumerServiceServer) testEmbeddedByValue()                         {}
@@ -228,6 +250,24 @@ func _ConsumerService_ListOffsets_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ConsumerService_Search_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsumerServiceServer).Search(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ConsumerService_Search_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsumerServiceServer).Search(ctx, req.(*SearchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ConsumerService_ServiceDesc is the grpc.ServiceDesc for ConsumerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -242,6 +282,10 @@ var ConsumerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListOffsets",
 			Handler:    _ConsumerService_ListOffsets_Handler,
+		},
+		{
+			MethodName: "Search",
+			Handler:    _ConsumerService_Search_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

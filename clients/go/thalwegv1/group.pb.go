@@ -3419,7 +3419,10 @@ type GroupDescription struct {
 	// The partitions that have a committed offset or belong to a member, ordered by topic and partition.
 	Partitions []*GroupPartition `protobuf:"bytes,9,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
-	ProtocolType  string `protobuf:"bytes,10,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	ProtocolType string `protobuf:"bytes,10,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	// Where the group's position is not known, in the topics of `partitions`. With any entry, the sum of the
+	// partitions' lags may be too low.
+	Uncommitted   []*UncommittedPartitions `protobuf:"bytes,11,rep,name=uncommitted,proto3" json:"uncommitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3524,6 +3527,77 @@ func (x *GroupDescription) GetProtocolType() string {
 	return ""
 }
 
+func (x *GroupDescription) GetUncommitted() []*UncommittedPartitions {
+	if x != nil {
+		return x.Uncommitted
+	}
+	return nil
+}
+
+// The partitions of a topic in which a group has no committed offset, except those that are known to be empty.
+type UncommittedPartitions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The partitions.
+	Partitions []int32 `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	// The number of their offsets that are not deleted. Absent: a leader does not answer.
+	Records       *int64 `protobuf:"varint,3,opt,name=records,proto3,oneof" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UncommittedPartitions) Reset() {
+	*x = UncommittedPartitions{}
+	mi := &file_thalweg_v1_group_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UncommittedPartitions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UncommittedPartitions) ProtoMessage() {}
+
+func (x *UncommittedPartitions) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_group_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UncommittedPartitions.ProtoReflect.Descriptor instead.
+func (*UncommittedPartitions) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *UncommittedPartitions) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *UncommittedPartitions) GetPartitions() []int32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *UncommittedPartitions) GetRecords() int64 {
+	if x != nil && x.Records != nil {
+		return *x.Records
+	}
+	return 0
+}
+
 // A member of a group.
 type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3558,7 +3632,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[43]
+	mi := &file_thalweg_v1_group_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3570,7 +3644,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[43]
+	mi := &file_thalweg_v1_group_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3583,7 +3657,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{43}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -3689,7 +3763,7 @@ type GroupPartition struct {
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[44]
+	mi := &file_thalweg_v1_group_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +3775,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[44]
+	mi := &file_thalweg_v1_group_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +3788,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{44}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupPartition) GetTopic() string {
@@ -3784,7 +3858,7 @@ type DeleteGroupsRequest struct {
 
 func (x *DeleteGroupsRequest) Reset() {
 	*x = DeleteGroupsRequest{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[45]
+	mi := &file_thalweg_v1_group_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3870,7 @@ func (x *DeleteGroupsRequest) String() string {
 func (*DeleteGroupsRequest) ProtoMessage() {}
 
 func (x *DeleteGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[45]
+	mi := &file_thalweg_v1_group_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3883,7 @@ func (x *DeleteGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{45}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteGroupsRequest) GetGroupIds() []string {
@@ -3830,7 +3904,7 @@ type DeleteGroupsResponse struct {
 
 func (x *DeleteGroupsResponse) Reset() {
 	*x = DeleteGroupsResponse{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[46]
+	mi := &file_thalweg_v1_group_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +3916,7 @@ func (x *DeleteGroupsResponse) String() string {
 func (*DeleteGroupsResponse) ProtoMessage() {}
 
 func (x *DeleteGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[46]
+	mi := &file_thalweg_v1_group_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +3929,7 @@ func (x *DeleteGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{46}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteGroupsResponse) GetResults() []*GroupResult {
@@ -3878,7 +3952,7 @@ type DeleteOffsetsRequest struct {
 
 func (x *DeleteOffsetsRequest) Reset() {
 	*x = DeleteOffsetsRequest{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[47]
+	mi := &file_thalweg_v1_group_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3890,7 +3964,7 @@ func (x *DeleteOffsetsRequest) String() string {
 func (*DeleteOffsetsRequest) ProtoMessage() {}
 
 func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[47]
+	mi := &file_thalweg_v1_group_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3903,7 +3977,7 @@ func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{47}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeleteOffsetsRequest) GetGroupId() string {
@@ -3932,7 +4006,7 @@ type DeleteOffsetsResponse struct {
 
 func (x *DeleteOffsetsResponse) Reset() {
 	*x = DeleteOffsetsResponse{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[48]
+	mi := &file_thalweg_v1_group_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4018,7 @@ func (x *DeleteOffsetsResponse) String() string {
 func (*DeleteOffsetsResponse) ProtoMessage() {}
 
 func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[48]
+	mi := &file_thalweg_v1_group_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4031,7 @@ func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{48}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DeleteOffsetsResponse) GetResults() []*CommitResult {
@@ -3982,6 +4056,7 @@ type ResetOffsetsRequest struct {
 	//	*ResetOffsetsRequest_Position
 	//	*ResetOffsetsRequest_Offset
 	//	*ResetOffsetsRequest_ShiftBy
+	//	*ResetOffsetsRequest_Offsets
 	To isResetOffsetsRequest_To `protobuf_oneof:"to"`
 	// Only return the new offsets; change nothing.
 	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -3991,7 +4066,7 @@ type ResetOffsetsRequest struct {
 
 func (x *ResetOffsetsRequest) Reset() {
 	*x = ResetOffsetsRequest{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[49]
+	mi := &file_thalweg_v1_group_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4078,7 @@ func (x *ResetOffsetsRequest) String() string {
 func (*ResetOffsetsRequest) ProtoMessage() {}
 
 func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[49]
+	mi := &file_thalweg_v1_group_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4091,7 @@ func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{49}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ResetOffsetsRequest) GetGroupId() string {
@@ -4067,6 +4142,15 @@ func (x *ResetOffsetsRequest) GetShiftBy() int64 {
 	return 0
 }
 
+func (x *ResetOffsetsRequest) GetOffsets() *NewOffsets {
+	if x != nil {
+		if x, ok := x.To.(*ResetOffsetsRequest_Offsets); ok {
+			return x.Offsets
+		}
+	}
+	return nil
+}
+
 func (x *ResetOffsetsRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
@@ -4094,11 +4178,128 @@ type ResetOffsetsRequest_ShiftBy struct {
 	ShiftBy int64 `protobuf:"varint,5,opt,name=shift_by,json=shiftBy,proto3,oneof"`
 }
 
+type ResetOffsetsRequest_Offsets struct {
+	// An offset for each partition, such as those of a dry run. `topics` must be empty.
+	Offsets *NewOffsets `protobuf:"bytes,7,opt,name=offsets,proto3,oneof"`
+}
+
 func (*ResetOffsetsRequest_Position) isResetOffsetsRequest_To() {}
 
 func (*ResetOffsetsRequest_Offset) isResetOffsetsRequest_To() {}
 
 func (*ResetOffsetsRequest_ShiftBy) isResetOffsetsRequest_To() {}
+
+func (*ResetOffsetsRequest_Offsets) isResetOffsetsRequest_To() {}
+
+// The offsets that a group shall get.
+type NewOffsets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At least one.
+	Offsets       []*NewOffset `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewOffsets) Reset() {
+	*x = NewOffsets{}
+	mi := &file_thalweg_v1_group_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewOffsets) ProtoMessage() {}
+
+func (x *NewOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_group_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewOffsets.ProtoReflect.Descriptor instead.
+func (*NewOffsets) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *NewOffsets) GetOffsets() []*NewOffset {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// The offset that a group shall get in one partition.
+type NewOffset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's name.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The partition.
+	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The next offset to read.
+	Offset        int64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewOffset) Reset() {
+	*x = NewOffset{}
+	mi := &file_thalweg_v1_group_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewOffset) ProtoMessage() {}
+
+func (x *NewOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_group_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewOffset.ProtoReflect.Descriptor instead.
+func (*NewOffset) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *NewOffset) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *NewOffset) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *NewOffset) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
 
 // The new offsets.
 type ResetOffsetsResponse struct {
@@ -4111,7 +4312,7 @@ type ResetOffsetsResponse struct {
 
 func (x *ResetOffsetsResponse) Reset() {
 	*x = ResetOffsetsResponse{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[50]
+	mi := &file_thalweg_v1_group_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4324,7 @@ func (x *ResetOffsetsResponse) String() string {
 func (*ResetOffsetsResponse) ProtoMessage() {}
 
 func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[50]
+	mi := &file_thalweg_v1_group_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4337,7 @@ func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{50}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ResetOffsetsResponse) GetResults() []*ResetResult {
@@ -4168,7 +4369,7 @@ type ResetResult struct {
 
 func (x *ResetResult) Reset() {
 	*x = ResetResult{}
-	mi := &file_thalweg_v1_group_proto_msgTypes[51]
+	mi := &file_thalweg_v1_group_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4381,7 @@ func (x *ResetResult) String() string {
 func (*ResetResult) ProtoMessage() {}
 
 func (x *ResetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_group_proto_msgTypes[51]
+	mi := &file_thalweg_v1_group_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4394,7 @@ func (x *ResetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetResult.ProtoReflect.Descriptor instead.
 func (*ResetResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{51}
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ResetResult) GetTopic() string {
@@ -4512,7 +4713,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\vGroupResult\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x122\n" +
 	"\x05group\x18\x02 \x01(\v2\x1c.thalweg.v1.GroupDescriptionR\x05group\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xb1\x03\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xf6\x03\n" +
 	"\x10GroupDescription\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x1f\n" +
@@ -4527,7 +4728,16 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"partitions\x18\t \x03(\v2\x1a.thalweg.v1.GroupPartitionR\n" +
 	"partitions\x12#\n" +
 	"\rprotocol_type\x18\n" +
-	" \x01(\tR\fprotocolType\"\xe1\x03\n" +
+	" \x01(\tR\fprotocolType\x12C\n" +
+	"\vuncommitted\x18\v \x03(\v2!.thalweg.v1.UncommittedPartitionsR\vuncommitted\"x\n" +
+	"\x15UncommittedPartitions\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\x05R\n" +
+	"partitions\x12\x1d\n" +
+	"\arecords\x18\x03 \x01(\x03H\x00R\arecords\x88\x01\x01B\n" +
+	"\n" +
+	"\b_records\"\xe1\x03\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -4563,15 +4773,23 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06topics\"K\n" +
 	"\x15DeleteOffsetsResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.CommitResultR\aresults\"\xfb\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.CommitResultR\aresults\"\xaf\x02\n" +
 	"\x13ResetOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06topics\x12>\n" +
 	"\bposition\x18\x03 \x01(\v2 .thalweg.v1.ListOffsetsPartitionH\x00R\bposition\x12\x18\n" +
 	"\x06offset\x18\x04 \x01(\x03H\x00R\x06offset\x12\x1b\n" +
-	"\bshift_by\x18\x05 \x01(\x03H\x00R\ashiftBy\x12\x17\n" +
+	"\bshift_by\x18\x05 \x01(\x03H\x00R\ashiftBy\x122\n" +
+	"\aoffsets\x18\a \x01(\v2\x16.thalweg.v1.NewOffsetsH\x00R\aoffsets\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\x04\n" +
-	"\x02to\"I\n" +
+	"\x02to\"=\n" +
+	"\n" +
+	"NewOffsets\x12/\n" +
+	"\aoffsets\x18\x01 \x03(\v2\x15.thalweg.v1.NewOffsetR\aoffsets\"W\n" +
+	"\tNewOffset\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"I\n" +
 	"\x14ResetOffsetsResponse\x121\n" +
 	"\aresults\x18\x01 \x03(\v2\x17.thalweg.v1.ResetResultR\aresults\"\x81\x02\n" +
 	"\vResetResult\x12\x14\n" +
@@ -4624,7 +4842,7 @@ func file_thalweg_v1_group_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_thalweg_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_thalweg_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_thalweg_v1_group_proto_goTypes = []any{
 	(OffsetReset)(0),               // 0: thalweg.v1.OffsetReset
 	(GroupState)(0),                // 1: thalweg.v1.GroupState
@@ -4671,30 +4889,33 @@ var file_thalweg_v1_group_proto_goTypes = []any{
 	(*DescribeGroupsResponse)(nil), // 42: thalweg.v1.DescribeGroupsResponse
 	(*GroupResult)(nil),            // 43: thalweg.v1.GroupResult
 	(*GroupDescription)(nil),       // 44: thalweg.v1.GroupDescription
-	(*GroupMember)(nil),            // 45: thalweg.v1.GroupMember
-	(*GroupPartition)(nil),         // 46: thalweg.v1.GroupPartition
-	(*DeleteGroupsRequest)(nil),    // 47: thalweg.v1.DeleteGroupsRequest
-	(*DeleteGroupsResponse)(nil),   // 48: thalweg.v1.DeleteGroupsResponse
-	(*DeleteOffsetsRequest)(nil),   // 49: thalweg.v1.DeleteOffsetsRequest
-	(*DeleteOffsetsResponse)(nil),  // 50: thalweg.v1.DeleteOffsetsResponse
-	(*ResetOffsetsRequest)(nil),    // 51: thalweg.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),   // 52: thalweg.v1.ResetOffsetsResponse
-	(*ResetResult)(nil),            // 53: thalweg.v1.ResetResult
-	(RecordFormat)(0),              // 54: thalweg.v1.RecordFormat
-	(IsolationLevel)(0),            // 55: thalweg.v1.IsolationLevel
-	(*FetchStreamCredit)(nil),      // 56: thalweg.v1.FetchStreamCredit
-	(*PartitionData)(nil),          // 57: thalweg.v1.PartitionData
-	(*Error)(nil),                  // 58: thalweg.v1.Error
-	(*SkippedRecords)(nil),         // 59: thalweg.v1.SkippedRecords
-	(*ListOffsetsPartition)(nil),   // 60: thalweg.v1.ListOffsetsPartition
+	(*UncommittedPartitions)(nil),  // 45: thalweg.v1.UncommittedPartitions
+	(*GroupMember)(nil),            // 46: thalweg.v1.GroupMember
+	(*GroupPartition)(nil),         // 47: thalweg.v1.GroupPartition
+	(*DeleteGroupsRequest)(nil),    // 48: thalweg.v1.DeleteGroupsRequest
+	(*DeleteGroupsResponse)(nil),   // 49: thalweg.v1.DeleteGroupsResponse
+	(*DeleteOffsetsRequest)(nil),   // 50: thalweg.v1.DeleteOffsetsRequest
+	(*DeleteOffsetsResponse)(nil),  // 51: thalweg.v1.DeleteOffsetsResponse
+	(*ResetOffsetsRequest)(nil),    // 52: thalweg.v1.ResetOffsetsRequest
+	(*NewOffsets)(nil),             // 53: thalweg.v1.NewOffsets
+	(*NewOffset)(nil),              // 54: thalweg.v1.NewOffset
+	(*ResetOffsetsResponse)(nil),   // 55: thalweg.v1.ResetOffsetsResponse
+	(*ResetResult)(nil),            // 56: thalweg.v1.ResetResult
+	(RecordFormat)(0),              // 57: thalweg.v1.RecordFormat
+	(IsolationLevel)(0),            // 58: thalweg.v1.IsolationLevel
+	(*FetchStreamCredit)(nil),      // 59: thalweg.v1.FetchStreamCredit
+	(*PartitionData)(nil),          // 60: thalweg.v1.PartitionData
+	(*Error)(nil),                  // 61: thalweg.v1.Error
+	(*SkippedRecords)(nil),         // 62: thalweg.v1.SkippedRecords
+	(*ListOffsetsPartition)(nil),   // 63: thalweg.v1.ListOffsetsPartition
 }
 var file_thalweg_v1_group_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.MemberOptions.subscription:type_name -> thalweg.v1.GroupSubscription
 	0,  // 1: thalweg.v1.MemberOptions.offset_reset:type_name -> thalweg.v1.OffsetReset
-	54, // 2: thalweg.v1.MemberOptions.format:type_name -> thalweg.v1.RecordFormat
-	55, // 3: thalweg.v1.MemberOptions.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	57, // 2: thalweg.v1.MemberOptions.format:type_name -> thalweg.v1.RecordFormat
+	58, // 3: thalweg.v1.MemberOptions.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	6,  // 4: thalweg.v1.SubscribeRequest.start:type_name -> thalweg.v1.SubscribeStart
-	56, // 5: thalweg.v1.SubscribeRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
+	59, // 5: thalweg.v1.SubscribeRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
 	7,  // 6: thalweg.v1.SubscribeRequest.commit:type_name -> thalweg.v1.SubscribeCommit
 	8,  // 7: thalweg.v1.SubscribeRequest.revoked:type_name -> thalweg.v1.SubscribeRevoked
 	9,  // 8: thalweg.v1.SubscribeRequest.seek:type_name -> thalweg.v1.SubscribeSeek
@@ -4711,32 +4932,32 @@ var file_thalweg_v1_group_proto_depIdxs = []int32{
 	16, // 19: thalweg.v1.SubscribeResponse.assigned:type_name -> thalweg.v1.SubscribeAssigned
 	18, // 20: thalweg.v1.SubscribeResponse.revoke:type_name -> thalweg.v1.SubscribeRevoke
 	19, // 21: thalweg.v1.SubscribeResponse.lost:type_name -> thalweg.v1.SubscribeLost
-	57, // 22: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
+	60, // 22: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
 	20, // 23: thalweg.v1.SubscribeResponse.committed:type_name -> thalweg.v1.SubscribeCommitted
 	21, // 24: thalweg.v1.SubscribeResponse.heartbeat:type_name -> thalweg.v1.SubscribeHeartbeat
 	17, // 25: thalweg.v1.SubscribeAssigned.partitions:type_name -> thalweg.v1.AssignedPartition
 	4,  // 26: thalweg.v1.SubscribeRevoke.partitions:type_name -> thalweg.v1.TopicPartitions
 	4,  // 27: thalweg.v1.SubscribeLost.partitions:type_name -> thalweg.v1.TopicPartitions
-	58, // 28: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
+	61, // 28: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
 	34, // 29: thalweg.v1.SubscribeCommitted.failures:type_name -> thalweg.v1.CommitResult
-	58, // 30: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
-	59, // 31: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
+	61, // 30: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
+	62, // 31: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
 	3,  // 32: thalweg.v1.JoinRequest.options:type_name -> thalweg.v1.MemberOptions
 	10, // 33: thalweg.v1.PollRequest.seek:type_name -> thalweg.v1.PartitionPosition
 	4,  // 34: thalweg.v1.PollRequest.paused:type_name -> thalweg.v1.TopicPartitions
 	2,  // 35: thalweg.v1.PollRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	57, // 36: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
+	60, // 36: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
 	4,  // 37: thalweg.v1.PollResponse.assigned:type_name -> thalweg.v1.TopicPartitions
 	4,  // 38: thalweg.v1.PollResponse.revoking:type_name -> thalweg.v1.TopicPartitions
 	4,  // 39: thalweg.v1.PollResponse.lost:type_name -> thalweg.v1.TopicPartitions
-	59, // 40: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	62, // 40: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
 	2,  // 41: thalweg.v1.HeartbeatRequest.subscription:type_name -> thalweg.v1.GroupSubscription
 	27, // 42: thalweg.v1.HeartbeatRequest.has:type_name -> thalweg.v1.AssignedPartitions
 	4,  // 43: thalweg.v1.AssignedPartitions.topics:type_name -> thalweg.v1.TopicPartitions
 	27, // 44: thalweg.v1.HeartbeatResponse.assignment:type_name -> thalweg.v1.AssignedPartitions
 	31, // 45: thalweg.v1.CommitOffsetsRequest.offsets:type_name -> thalweg.v1.OffsetToCommit
 	34, // 46: thalweg.v1.CommitOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	58, // 47: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
+	61, // 47: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
 	4,  // 48: thalweg.v1.FetchOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
 	37, // 49: thalweg.v1.FetchOffsetsResponse.offsets:type_name -> thalweg.v1.CommittedOffset
 	1,  // 50: thalweg.v1.ListGroupsRequest.states:type_name -> thalweg.v1.GroupState
@@ -4744,49 +4965,52 @@ var file_thalweg_v1_group_proto_depIdxs = []int32{
 	1,  // 52: thalweg.v1.ListedGroup.state:type_name -> thalweg.v1.GroupState
 	43, // 53: thalweg.v1.DescribeGroupsResponse.groups:type_name -> thalweg.v1.GroupResult
 	44, // 54: thalweg.v1.GroupResult.group:type_name -> thalweg.v1.GroupDescription
-	58, // 55: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
+	61, // 55: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
 	1,  // 56: thalweg.v1.GroupDescription.state:type_name -> thalweg.v1.GroupState
-	45, // 57: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
-	46, // 58: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
-	2,  // 59: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
-	4,  // 60: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
-	4,  // 61: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
-	43, // 62: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
-	4,  // 63: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	34, // 64: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	4,  // 65: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	60, // 66: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
-	53, // 67: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
-	58, // 68: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
-	5,  // 69: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
-	22, // 70: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
-	24, // 71: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
-	26, // 72: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
-	29, // 73: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
-	32, // 74: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
-	35, // 75: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
-	38, // 76: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	41, // 77: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
-	47, // 78: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
-	49, // 79: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
-	51, // 80: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
-	14, // 81: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
-	23, // 82: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
-	25, // 83: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
-	28, // 84: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
-	30, // 85: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
-	33, // 86: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
-	36, // 87: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
-	39, // 88: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	42, // 89: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
-	48, // 90: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
-	50, // 91: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
-	52, // 92: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
-	81, // [81:93] is the sub-list for method output_type
-	69, // [69:81] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	46, // 57: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
+	47, // 58: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
+	45, // 59: thalweg.v1.GroupDescription.uncommitted:type_name -> thalweg.v1.UncommittedPartitions
+	2,  // 60: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
+	4,  // 61: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
+	4,  // 62: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
+	43, // 63: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
+	4,  // 64: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	34, // 65: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
+	4,  // 66: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	63, // 67: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
+	53, // 68: thalweg.v1.ResetOffsetsRequest.offsets:type_name -> thalweg.v1.NewOffsets
+	54, // 69: thalweg.v1.NewOffsets.offsets:type_name -> thalweg.v1.NewOffset
+	56, // 70: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
+	61, // 71: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
+	5,  // 72: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
+	22, // 73: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
+	24, // 74: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
+	26, // 75: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
+	29, // 76: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
+	32, // 77: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
+	35, // 78: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
+	38, // 79: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	41, // 80: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
+	48, // 81: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
+	50, // 82: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
+	52, // 83: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
+	14, // 84: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
+	23, // 85: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
+	25, // 86: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
+	28, // 87: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
+	30, // 88: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
+	33, // 89: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
+	36, // 90: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
+	39, // 91: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	42, // 92: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
+	49, // 93: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
+	51, // 94: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
+	55, // 95: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
+	84, // [84:96] is the sub-list for method output_type
+	72, // [72:84] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_group_proto_init() }
@@ -4827,20 +5051,22 @@ func file_thalweg_v1_group_proto_init() {
 	file_thalweg_v1_group_proto_msgTypes[30].OneofWrappers = []any{}
 	file_thalweg_v1_group_proto_msgTypes[33].OneofWrappers = []any{}
 	file_thalweg_v1_group_proto_msgTypes[35].OneofWrappers = []any{}
-	file_thalweg_v1_group_proto_msgTypes[44].OneofWrappers = []any{}
-	file_thalweg_v1_group_proto_msgTypes[49].OneofWrappers = []any{
+	file_thalweg_v1_group_proto_msgTypes[43].OneofWrappers = []any{}
+	file_thalweg_v1_group_proto_msgTypes[45].OneofWrappers = []any{}
+	file_thalweg_v1_group_proto_msgTypes[50].OneofWrappers = []any{
 		(*ResetOffsetsRequest_Position)(nil),
 		(*ResetOffsetsRequest_Offset)(nil),
 		(*ResetOffsetsRequest_ShiftBy)(nil),
+		(*ResetOffsetsRequest_Offsets)(nil),
 	}
-	file_thalweg_v1_group_proto_msgTypes[51].OneofWrappers = []any{}
+	file_thalweg_v1_group_proto_msgTypes[54].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_group_proto_rawDesc), len(file_thalweg_v1_group_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   52,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

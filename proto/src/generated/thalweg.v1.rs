@@ -349,6 +349,9 @@ pub struct DescribeCallerResponse {
     /// Whether it is a super user of this broker.
     #[prost(bool, tag = "3")]
     pub is_super_user: bool,
+    /// The time until its credential expires, in milliseconds. Absent: never.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_in_ms: ::core::option::Option<u64>,
 }
 /// What a principal wants to do with a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2159,6 +2162,10 @@ pub struct Header {
     /// The header's value. Absent: null, as in Kafka.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The bytes of a key that is not UTF-8; else empty. A write stores them if `key` is their text, so a header
+    /// that was read is written again exactly.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub raw_key: ::prost::bytes::Bytes,
 }
 /// A plain record. Plain records are the simple form of the API, encoded batches are the fast form.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4115,7 +4122,7 @@ pub struct FetchStreamResponse {
     pub data: ::core::option::Option<PartitionData>,
 }
 /// The topic to read, and from where to where.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TailRequest {
     /// The topic's name.
     #[prost(string, tag = "1")]
@@ -4142,6 +4149,24 @@ pub struct TailRequest {
     /// Which records are returned. Default: read_uncommitted.
     #[prost(enumeration = "IsolationLevel", tag = "8")]
     pub isolation_level: i32,
+    /// The start offsets of single partitions. The others start at `start`. Records that were deleted since are
+    /// reported in `skipped`.
+    #[prost(message, optional, tag = "9")]
+    pub position: ::core::option::Option<TailPosition>,
+    /// Whether the first message has only `position`. The stream then fails if the topic is deleted, so that all
+    /// its offsets belong to one topic.
+    #[prost(bool, tag = "10")]
+    pub report_position: bool,
+}
+/// Where a reader is in a topic.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TailPosition {
+    /// The next offset of each partition.
+    #[prost(btree_map = "int32, int64", tag = "1")]
+    pub offsets: ::prost::alloc::collections::BTreeMap<i32, i64>,
+    /// The topic's id, 16 bytes. If the topic has another id now, it is read from its beginning. Empty: not checked.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
 }
 /// Records of one partition, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4149,7 +4174,7 @@ pub struct TailResponse {
     /// The partition.
     #[prost(int32, tag = "1")]
     pub partition: i32,
-    /// The records. Never empty.
+    /// The records. Empty only with `position`.
     #[prost(message, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<Record>,
     /// The offset that the next committed record will get.
@@ -4158,6 +4183,9 @@ pub struct TailResponse {
     /// Records that were deleted before they were read, directly before these records.
     #[prost(message, optional, tag = "4")]
     pub skipped: ::core::option::Option<SkippedRecords>,
+    /// With `report_position`, in the first message: where the stream starts.
+    #[prost(message, optional, tag = "5")]
+    pub position: ::core::option::Option<TailPosition>,
 }
 /// The partitions whose offsets are requested.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4195,6 +4223,9 @@ pub struct ListOffsetsPartition {
     /// See FetchPartition.topic_id.
     #[prost(bytes = "bytes", tag = "6")]
     pub topic_id: ::prost::bytes::Bytes,
+    /// Where to begin. Only with OFFSET_SPEC_NEXT_RECORD.
+    #[prost(int64, tag = "7")]
+    pub from_offset: i64,
 }
 /// The offsets, in the order of the request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4230,6 +4261,96 @@ pub struct ListOffsetsResult {
     /// The size of the partition's segment files on its leader, in bytes. Absent: not known.
     #[prost(int64, optional, tag = "8")]
     pub log_bytes: ::core::option::Option<i64>,
+}
+/// One step of a search.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// See FetchPartition.topic_id.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// What to search. From 1 to 10,000 ranges.
+    #[prost(message, repeated, tag = "3")]
+    pub ranges: ::prost::alloc::vec::Vec<SearchRange>,
+    /// The filter, as for `thalweg consume --filter`. At most 1,024 bytes. Empty: all records match.
+    #[prost(string, tag = "4")]
+    pub filter: ::prost::alloc::string::String,
+    /// Whether to begin at the end of each range.
+    #[prost(bool, tag = "5")]
+    pub backwards: bool,
+    /// Which records are searched. Default: read_uncommitted.
+    #[prost(enumeration = "IsolationLevel", tag = "6")]
+    pub isolation_level: i32,
+    /// The most records from each range. Default 100; at most 10,000.
+    #[prost(uint32, optional, tag = "7")]
+    pub max_records: ::core::option::Option<u32>,
+    /// The maximum size of the records in the response, in bytes. Default 2.5 MiB; at most 8 MiB. The first record is
+    /// returned even if it is larger.
+    #[prost(uint32, optional, tag = "8")]
+    pub max_bytes: ::core::option::Option<u32>,
+    /// The search stops after about this many bytes of stored batches. Default 256 MiB; at most 1 GiB.
+    #[prost(uint32, optional, tag = "9")]
+    pub max_searched_bytes: ::core::option::Option<u32>,
+    /// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
+    #[prost(uint32, optional, tag = "10")]
+    pub max_time_ms: ::core::option::Option<u32>,
+}
+/// Offsets of one partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchRange {
+    /// The partition.
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    /// The first offset.
+    #[prost(int64, tag = "2")]
+    pub first_offset: i64,
+    /// The offset after the last one. Absent: the partition's end.
+    #[prost(int64, optional, tag = "3")]
+    pub end_offset: ::core::option::Option<i64>,
+}
+/// The result of one step of a search.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchResponse {
+    /// One entry for each range, in the order of the request.
+    #[prost(message, repeated, tag = "1")]
+    pub results: ::prost::alloc::vec::Vec<SearchResult>,
+    /// The bytes of the stored batches that were read.
+    #[prost(uint64, tag = "2")]
+    pub searched_bytes: u64,
+}
+/// What was found in one range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchResult {
+    /// The matches, in the order of the search.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<FoundRecord>,
+    /// What is not searched yet. The range is done when `first_offset` has reached `end_offset`.
+    #[prost(message, optional, tag = "2")]
+    pub rest: ::core::option::Option<SearchRange>,
+    /// The end of the range, or that of the partition if it is lower. Absent: the range was not begun.
+    #[prost(int64, optional, tag = "3")]
+    pub end_offset: ::core::option::Option<i64>,
+    /// The timestamp of the last record that was searched, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "4")]
+    pub reached_timestamp_ms: ::core::option::Option<i64>,
+    /// The number of offsets at the start of the range that are deleted. They are not in `rest`.
+    #[prost(int64, tag = "5")]
+    pub deleted_offsets: i64,
+    /// Why the search has stopped at `rest`.
+    #[prost(message, optional, tag = "6")]
+    pub error: ::core::option::Option<Error>,
+}
+/// A record that matches.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FoundRecord {
+    /// The record.
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<Record>,
+    /// Whether it counts for readers of committed records.
+    #[prost(enumeration = "RecordOutcome", tag = "2")]
+    pub outcome: i32,
 }
 /// The format in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -4320,6 +4441,10 @@ pub enum OffsetSpec {
     Timestamp = 3,
     /// The record with the largest timestamp.
     MaxTimestamp = 4,
+    /// The first offset from `from_offset` on that may have a record for the reader: the one behind the markers of
+    /// transactions and, with read_committed, behind aborted records. -1 if the reader has nothing to read. At most
+    /// 100 partitions of a request may have this spec.
+    NextRecord = 5,
 }
 impl OffsetSpec {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4333,6 +4458,7 @@ impl OffsetSpec {
             Self::Earliest => "OFFSET_SPEC_EARLIEST",
             Self::Timestamp => "OFFSET_SPEC_TIMESTAMP",
             Self::MaxTimestamp => "OFFSET_SPEC_MAX_TIMESTAMP",
+            Self::NextRecord => "OFFSET_SPEC_NEXT_RECORD",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4343,6 +4469,44 @@ impl OffsetSpec {
             "OFFSET_SPEC_EARLIEST" => Some(Self::Earliest),
             "OFFSET_SPEC_TIMESTAMP" => Some(Self::Timestamp),
             "OFFSET_SPEC_MAX_TIMESTAMP" => Some(Self::MaxTimestamp),
+            "OFFSET_SPEC_NEXT_RECORD" => Some(Self::NextRecord),
+            _ => None,
+        }
+    }
+}
+/// What has become of a record's transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecordOutcome {
+    /// The record belongs to no transaction.
+    Unspecified = 0,
+    /// The transaction is committed.
+    Committed = 1,
+    /// The transaction is aborted.
+    Aborted = 2,
+    /// The transaction is open, or an earlier one of the partition is.
+    Pending = 3,
+}
+impl RecordOutcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RECORD_OUTCOME_UNSPECIFIED",
+            Self::Committed => "RECORD_OUTCOME_COMMITTED",
+            Self::Aborted => "RECORD_OUTCOME_ABORTED",
+            Self::Pending => "RECORD_OUTCOME_PENDING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RECORD_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "RECORD_OUTCOME_COMMITTED" => Some(Self::Committed),
+            "RECORD_OUTCOME_ABORTED" => Some(Self::Aborted),
+            "RECORD_OUTCOME_PENDING" => Some(Self::Pending),
             _ => None,
         }
     }
@@ -4546,6 +4710,30 @@ pub mod consumer_service_client {
                 .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "ListOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+        /// tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+        /// Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+        pub async fn search(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchRequest>,
+        ) -> std::result::Result<tonic::Response<super::SearchResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.ConsumerService/Search",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.ConsumerService", "Search"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4607,6 +4795,13 @@ pub mod consumer_service_server {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         >;
+        /// Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+        /// tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+        /// Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+        async fn search(
+            &self,
+            request: tonic::Request<super::SearchRequest>,
+        ) -> std::result::Result<tonic::Response<super::SearchResponse>, tonic::Status>;
     }
     /// Reads records from partitions. The caller keeps the offsets.
     #[derive(Debug)]
@@ -4853,6 +5048,51 @@ pub mod consumer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.ConsumerService/Search" => {
+                    #[allow(non_camel_case_types)]
+                    struct SearchSvc<T: ConsumerService>(pub Arc<T>);
+                    impl<
+                        T: ConsumerService,
+                    > tonic::server::UnaryService<super::SearchRequest>
+                    for SearchSvc<T> {
+                        type Response = super::SearchResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConsumerService>::search(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SearchSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9419,6 +9659,23 @@ pub struct GroupDescription {
     /// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
     #[prost(string, tag = "10")]
     pub protocol_type: ::prost::alloc::string::String,
+    /// Where the group's position is not known, in the topics of `partitions`. With any entry, the sum of the
+    /// partitions' lags may be too low.
+    #[prost(message, repeated, tag = "11")]
+    pub uncommitted: ::prost::alloc::vec::Vec<UncommittedPartitions>,
+}
+/// The partitions of a topic in which a group has no committed offset, except those that are known to be empty.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UncommittedPartitions {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partitions.
+    #[prost(int32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<i32>,
+    /// The number of their offsets that are not deleted. Absent: a leader does not answer.
+    #[prost(int64, optional, tag = "3")]
+    pub records: ::core::option::Option<i64>,
 }
 /// A member of a group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -9535,13 +9792,13 @@ pub struct ResetOffsetsRequest {
     #[prost(bool, tag = "6")]
     pub dry_run: bool,
     /// The new offset. An offset outside the log is moved to the nearest end of the log.
-    #[prost(oneof = "reset_offsets_request::To", tags = "3, 4, 5")]
+    #[prost(oneof = "reset_offsets_request::To", tags = "3, 4, 5, 7")]
     pub to: ::core::option::Option<reset_offsets_request::To>,
 }
 /// Nested message and enum types in `ResetOffsetsRequest`.
 pub mod reset_offsets_request {
     /// The new offset. An offset outside the log is moved to the nearest end of the log.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum To {
         /// The first offset that still exists, the end of the log, or the offset for a timestamp. The new offset
         /// is never after the first record of an open transaction.
@@ -9553,7 +9810,30 @@ pub mod reset_offsets_request {
         /// The committed offset plus this number of records; negative: backwards.
         #[prost(int64, tag = "5")]
         ShiftBy(i64),
+        /// An offset for each partition, such as those of a dry run. `topics` must be empty.
+        #[prost(message, tag = "7")]
+        Offsets(super::NewOffsets),
     }
+}
+/// The offsets that a group shall get.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NewOffsets {
+    /// At least one.
+    #[prost(message, repeated, tag = "1")]
+    pub offsets: ::prost::alloc::vec::Vec<NewOffset>,
+}
+/// The offset that a group shall get in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewOffset {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The next offset to read.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
 }
 /// The new offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -76,6 +76,10 @@ pub struct HttpConfig {
     /// The host names that requests may have, besides IP addresses, `localhost` and the advertised host. `*` allows
     /// all.
     pub hosts: Vec<String>,
+    /// The origins whose pages may use the HTTP API, as browsers write them.
+    pub origins: Vec<String>,
+    /// A path that a proxy leaves before the paths of requests. May be empty.
+    pub path_prefix: String,
 }
 
 /// A port for Kafka's protocol.

@@ -30,6 +30,7 @@ mod parts;
 mod peers;
 mod produce;
 mod read;
+mod search;
 mod stream;
 mod trace;
 mod transaction;

@@ -80,6 +80,7 @@ mod tests {
         let header = |value: &'static str| v1::Header {
             key: TRACEPARENT.to_owned(),
             value: Some(value.as_bytes().into()),
+            ..Default::default()
         };
         let headers = parent.map(header).into_iter().collect();
         let records = vec![v1::Record { headers, ..Default::default() }, v1::Record::default()];

@@ -14,6 +14,8 @@ use crate::mailboxes::{Call, Message};
 use crate::node::Node;
 use crate::reply_queue::Responder;
 use crate::shard::ShardCall;
+use snapshot::Extent;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::group::GroupId;
@@ -27,13 +29,31 @@ const SHARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds log ends and lag to a description. `since`: when the description was requested.
 pub async fn complete(lag: &Lag, group: &mut v1::GroupDescription, since: Instant) {
-    let extents = lag.extents(group.partitions.iter().filter_map(topic_partition).collect(), since).await;
+    let all = lag.whole_topics(Vec::from_iter(group.partitions.iter().filter_map(topic_partition)).iter());
+    let extents = lag.extents(all.clone(), since).await;
+    let committed = group.partitions.iter().filter(|partition| partition.committed_offset.is_some());
+    let committed = BTreeSet::from_iter(committed.filter_map(topic_partition));
+    let unknown = Vec::from_iter(with_records(all, &extents).filter(|at| !committed.contains(at)));
+    let of_topic = |partitions: &[TopicPartition]| v1::UncommittedPartitions {
+        topic: partitions[0].topic.to_string(),
+        partitions: partitions.iter().map(|at| at.partition.get()).collect(),
+        records: partitions.iter().map(|at| Some(extents.get(at)?.unread(Offset::ZERO))).sum(),
+    };
+    group.uncommitted = unknown.chunk_by(|one, other| one.topic == other.topic).map(of_topic).collect();
     for partition in &mut group.partitions {
         let extent = topic_partition(partition).and_then(|at| extents.get(&at).copied());
         partition.log_end_offset = extent.map(|extent| extent.end.get());
         let committed = partition.committed_offset.map(Offset);
         partition.lag = committed.zip(extent).map(|(committed, extent)| extent.unread(committed));
     }
+}
+
+/// The partitions that are not known to be empty.
+fn with_records(
+    all: Vec<TopicPartition>,
+    extents: &BTreeMap<TopicPartition, Extent>,
+) -> impl Iterator<Item = TopicPartition> {
+    all.into_iter().filter(|at| extents.get(at).is_none_or(|extent| extent.start < extent.end))
 }
 
 fn topic_partition(partition: &v1::GroupPartition) -> Option<TopicPartition> {
@@ -80,12 +100,13 @@ async fn take_snapshot(node: &Node) -> LagSnapshot {
         }
     }
     // Without groups, no leader is asked.
-    let read = partitions.iter().map(|one| one.at.clone()).collect();
-    let extents = node.lag.extents(read, Instant::now()).await;
+    let all = node.lag.whole_topics(partitions.iter().map(|one| &one.at));
+    let extents = node.lag.extents(all.clone(), Instant::now()).await;
+    let with_records = with_records(all, &extents).collect();
     partitions.sort_by(|a, b| (&a.group, &a.at).cmp(&(&b.group, &b.at)));
     groups.sort_by(|a, b| a.id.cmp(&b.id));
     let now = node.now();
-    let mut snapshot = LagSnapshot { taken_at: Some(now.wall), groups, partitions };
+    let mut snapshot = LagSnapshot { taken_at: Some(now.wall), groups, partitions, with_records };
     snapshot.learn(&extents, &before, now.mono);
     snapshot
 }

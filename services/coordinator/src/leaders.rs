@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_client::controllers::MetadataStore;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicPartition};
+use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
 use thalweg_runtime::Dialer;
 use tonic::transport::Channel;
@@ -74,6 +74,12 @@ impl Leaders {
                 Err(ApiError::new(ErrorCode::LeaderNotAvailable, message))
             }
         }
+    }
+
+    /// All partitions of a topic, according to the latest image.
+    pub fn partitions_of(&self, topic: &TopicName) -> impl Iterator<Item = TopicPartition> + use<> {
+        let (count, topic) = (self.metadata.partition_count(topic.as_str()).unwrap_or(0), topic.clone());
+        (0..count).map(move |index| TopicPartition::new(topic.clone(), PartitionId(index.cast_signed())))
     }
 
     /// A connection to a leader.

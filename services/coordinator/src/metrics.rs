@@ -2,14 +2,13 @@
 
 use crate::budget::{BUDGET_UNIT, units};
 use crate::counters::Counters;
-use crate::lag::{LagSnapshot, PartitionLag};
+use crate::lag::LagSnapshot;
 use crate::node::Node;
 use crate::transactions::metrics as transactions;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thalweg_core::TopicName;
 use thalweg_runtime::observe::{Family, Samples, Source};
 
 /// Maximum number of series for groups and their topics: members, and the lag in each topic. A group that
@@ -37,7 +36,7 @@ static MEMBERS: Family =
     Family::gauge("thalweg_group_members", "Members of a group, as of the last look.", &["group"]);
 static LAG: Family = Family::gauge(
     "thalweg_group_lag_records",
-    "Records of a topic that a group has yet to read, from its committed offsets to the high watermarks. Deleted records do not count. Absent while it is not known of each partition.",
+    "Records of a topic that a group has yet to read, from its committed offsets to the high watermarks. Deleted records do not count. Absent while it is not known of each committed partition. Never 0 while another partition has records and no committed offset.",
     &["group", "topic"],
 );
 static PARTITION_LAG: Family = Family::gauge(
@@ -153,7 +152,7 @@ fn collect(snapshot: &LagSnapshot, now: Duration, samples: &mut Samples<'_>) {
     let (mut only_sums, mut nothing) = (0, 0);
     for group in &snapshot.groups {
         let (id, partitions) = (group.id.as_str(), snapshot.of(&group.id));
-        let topics = by_topic(partitions, now);
+        let topics = snapshot.by_topic(partitions, now);
         let Some(left) = group_series.checked_sub(1 + topics.len()) else {
             nothing += 1;
             continue;
@@ -181,25 +180,14 @@ fn collect(snapshot: &LagSnapshot, now: Duration, samples: &mut Samples<'_>) {
     samples.count(&WITHOUT_SERIES, &["nothing"], nothing);
 }
 
-/// The lag in each topic. `None` if the lag of one partition is not known. A sum without that partition would
-/// be too small, and an autoscaler could remove members because of it.
-fn by_topic(partitions: &[PartitionLag], now: Duration) -> BTreeMap<&TopicName, Option<i64>> {
-    let mut topics = BTreeMap::new();
-    for one in partitions {
-        let sum: &mut Option<i64> = topics.entry(&one.at.topic).or_insert(Some(0));
-        *sum = sum.zip(one.lag(now)).map(|(sum, lag)| sum + lag);
-    }
-    topics
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lag::{GroupSize, KnownLag};
+    use crate::lag::{GroupSize, KnownLag, PartitionLag};
     use crate::shard::Counts;
     use thalweg_core::ErrorCode;
     use thalweg_core::group::GroupId;
-    use thalweg_core::{Offset, PartitionId, TopicPartition};
+    use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
     use thalweg_runtime::observe::{Gathered, Registry, Value};
 
     struct Of(LagSnapshot, Duration);
@@ -225,7 +213,7 @@ mod tests {
 
     fn gather(groups: Vec<GroupSize>, partitions: Vec<PartitionLag>, now: Duration) -> Gathered {
         let registry = Registry::new();
-        let snapshot = LagSnapshot { taken_at: None, groups, partitions };
+        let snapshot = LagSnapshot { groups, partitions, ..LagSnapshot::default() };
         registry.add("coordinator", 0, Arc::new(Of(snapshot, now)));
         registry.gather()
     }
@@ -271,6 +259,20 @@ mod tests {
         let later = gather(vec![group("readers")], partitions, Duration::MAX);
         assert!(series(&later, &LAG).is_empty(), "nobody has told for too long");
         assert!(series(&later, &PARTITION_LAG).is_empty());
+    }
+
+    #[test]
+    fn lag_is_not_0_while_records_wait_in_a_partition_without_an_offset() {
+        let lag_with = |records, with_records: &[i32]| {
+            let with_records =
+                with_records.iter().map(|index| partition("g", "t", *index, None).at).collect();
+            let snapshot = LagSnapshot { with_records, ..LagSnapshot::default() };
+            snapshot.by_topic(&[partition("g", "t", 0, Some(records))], Duration::ZERO)[0].1
+        };
+        assert_eq!(
+            [lag_with(0, &[0]), lag_with(0, &[0, 1]), lag_with(0, &[1]), lag_with(3, &[0, 1])],
+            [Some(0), None, None, Some(3)]
+        );
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod cleaner;
 mod connection_limits;
 mod group_config;
 mod groups;
+mod http;
 mod oidc;
 mod operator;
 mod profile;

@@ -3,16 +3,20 @@
 use crate::error::HttpError;
 use crate::upstream::Upstream;
 use bytes::{Bytes, BytesMut};
+use flate2::bufread::MultiGzDecoder;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http::request::Parts;
 use http_body_util::BodyExt;
+use std::io::Read;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::DescribeCallerRequest;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use thalweg_runtime::blocking;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
 
@@ -24,6 +28,8 @@ const FEW_RECORDS: usize = 64;
 const LARGEST_AT_ONCE: usize = 8;
 /// How many records of bodies are in memory at once. Each takes up to 1 KiB besides its contents.
 const RECORDS_AT_ONCE: usize = 200_000;
+/// gzip shrinks nothing by more than this factor.
+const MAX_GZIP_RATIO: usize = 1_032;
 /// The longest wait for memory.
 const WAIT_LIMIT: Duration = Duration::from_secs(10);
 /// The longest time for a whole body.
@@ -34,59 +40,119 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Bodies {
     max_bytes: usize,
     /// One permit for each byte.
-    bytes: Semaphore,
+    bytes: Arc<Semaphore>,
     /// One permit for each record.
-    records: Semaphore,
+    records: Arc<Semaphore>,
 }
 
 /// A body, which counts against the memory until it is dropped.
-pub(crate) struct HeldBody<'a> {
+pub(crate) struct HeldBody {
     pub(crate) bytes: Bytes,
-    _room: Vec<SemaphorePermit<'a>>,
+    _room: Option<OwnedSemaphorePermit>,
 }
 
 impl Bodies {
     pub(crate) fn new(max_bytes: usize) -> Bodies {
-        let max_bytes = max_bytes.min(u32::MAX as usize);
+        let max_bytes = max_bytes.min(u32::MAX as usize / 2);
         Bodies {
             max_bytes,
-            bytes: Semaphore::new(max_bytes * LARGEST_AT_ONCE),
-            records: Semaphore::new(RECORDS_AT_ONCE),
+            bytes: Semaphore::new(max_bytes * LARGEST_AT_ONCE).into(),
+            records: Semaphore::new(RECORDS_AT_ONCE).into(),
         }
     }
 
-    /// Reads a body. One with many bytes or, if it `has_lines`, many records needs a valid credential.
+    /// Reads a body, and decompresses it. One with many bytes needs a valid credential.
     pub(crate) async fn read(
         &self,
         upstream: Upstream,
         head: &Parts,
         body: Body,
-        has_lines: bool,
-    ) -> Result<HeldBody<'_>, HttpError> {
-        let (mut reader, mut room) = (Reader::new(head, body, self.max_bytes)?, Vec::new());
+    ) -> Result<HeldBody, HttpError> {
+        let (is_gzip, max_bytes) = (is_gzip(head)?, self.max_bytes);
+        let (mut reader, mut room) = (Reader::new(head, body, max_bytes)?, None);
         if announced(head).is_some_and(|len| len > SMALL_BYTES) || !reader.read_up_to(SMALL_BYTES).await? {
-            room.push(
-                reserve(upstream.clone(), &self.bytes, announced(head).unwrap_or(self.max_bytes)).await?,
-            );
-            reader.read_up_to(self.max_bytes).await?;
+            let bytes = announced(head).unwrap_or(max_bytes) + if is_gzip { max_bytes } else { 0 };
+            room = Some(reserve(upstream.clone(), &self.bytes, bytes).await?);
+            reader.read_up_to(max_bytes).await?;
         }
-        let bytes = reader.bytes.freeze();
-        let records = if has_lines { bytes.iter().filter(|byte| **byte == b'\n').count() } else { 1 };
-        if records > FEW_RECORDS {
-            room.push(reserve(upstream, &self.records, records.min(RECORDS_AT_ONCE)).await?);
+        let mut bytes = reader.bytes.freeze();
+        if is_gzip && room.is_none() {
+            match inflate(&bytes, SMALL_BYTES.min(max_bytes))? {
+                Some(small) => return Ok(HeldBody { bytes: small, _room: None }),
+                None => room = Some(reserve(upstream, &self.bytes, max_bytes).await?),
+            }
         }
+        if is_gzip {
+            // The permit goes along, because the work goes on if the caller leaves.
+            let inflated;
+            (inflated, room) = in_background(move || (inflate(&bytes, max_bytes), room)).await?;
+            bytes = inflated?.ok_or_else(|| too_large(max_bytes, " when it is decompressed"))?;
+        }
+        let room = room.and_then(|mut room| room.split(bytes.len().min(room.num_permits())));
         Ok(HeldBody { bytes, _room: room })
+    }
+
+    /// Takes the memory for this many records. More than a few need a valid credential.
+    pub(crate) async fn room_for_records(
+        &self,
+        upstream: Upstream,
+        count: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, HttpError> {
+        if count <= FEW_RECORDS {
+            return Ok(None);
+        }
+        reserve(upstream, &self.records, count.min(RECORDS_AT_ONCE)).await.map(Some)
     }
 }
 
+/// Runs long work on another thread.
+pub(crate) async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, HttpError> {
+    blocking::run(work).await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()).into())
+}
+
+/// Whether the body is compressed with gzip. Another coding is an error.
+fn is_gzip(head: &Parts) -> Result<bool, HttpError> {
+    let lines = head.headers.get_all(CONTENT_ENCODING).into_iter();
+    let codings =
+        Vec::from_iter(lines.map(|line| String::from_utf8_lossy(line.as_bytes()).to_ascii_lowercase()));
+    match &*codings.join(", ") {
+        "" | "identity" => Ok(false),
+        "gzip" | "x-gzip" => Ok(true),
+        other => {
+            let (message, remedy) =
+                (format!("the body is compressed with {other}"), "use gzip, or no compression");
+            Err(HttpError::refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, message, remedy))
+        }
+    }
+}
+
+/// Decompresses gzip. `None` as soon as the result exceeds `max_bytes`.
+fn inflate(compressed: &[u8], max_bytes: usize) -> Result<Option<Bytes>, HttpError> {
+    // Memory that is not written to costs nothing.
+    let mut plain = Vec::with_capacity(max_bytes.min(compressed.len().saturating_mul(MAX_GZIP_RATIO)) + 1);
+    MultiGzDecoder::new(compressed).take(max_bytes as u64 + 1).read_to_end(&mut plain).map_err(|error| {
+        HttpError::invalid(
+            format!("the body is not valid gzip: {error}"),
+            "send all of it, or no Content-Encoding",
+        )
+    })?;
+    plain.shrink_to_fit();
+    Ok((plain.len() <= max_bytes).then(|| plain.into()))
+}
+
 /// Takes permits for a caller with a valid credential.
-async fn reserve<'a>(
+async fn reserve(
     upstream: Upstream,
-    room: &'a Semaphore,
+    room: &Arc<Semaphore>,
     count: usize,
-) -> Result<SemaphorePermit<'a>, HttpError> {
+) -> Result<OwnedSemaphorePermit, HttpError> {
     AccessServiceClient::new(upstream).describe_caller(DescribeCallerRequest {}).await?;
-    let permit = timeout(WAIT_LIMIT, room.acquire_many(count as u32)).await.ok().and_then(Result::ok);
+    let permit = timeout(WAIT_LIMIT, Arc::clone(room).acquire_many_owned(count as u32))
+        .await
+        .ok()
+        .and_then(Result::ok);
     permit
         .ok_or_else(|| ApiError::new(ErrorCode::Throttled, "too many large requests are in progress").into())
 }
@@ -95,7 +161,11 @@ async fn reserve<'a>(
 pub(crate) async fn read_small(head: &Parts, body: Body) -> Result<Bytes, HttpError> {
     let mut reader = Reader::new(head, body, SMALL_BYTES)?;
     reader.read_up_to(SMALL_BYTES).await?;
-    Ok(reader.bytes.freeze())
+    match is_gzip(head)? {
+        true => inflate(&reader.bytes, SMALL_BYTES)?
+            .ok_or_else(|| too_large(SMALL_BYTES, " when it is decompressed")),
+        false => Ok(reader.bytes.freeze()),
+    }
 }
 
 /// The length of the body, if the request tells it.
@@ -103,8 +173,8 @@ fn announced(head: &Parts) -> Option<usize> {
     head.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-fn too_large(max_bytes: usize) -> HttpError {
-    let message = format!("a body has at most {max_bytes} bytes");
+fn too_large(max_bytes: usize, when: &str) -> HttpError {
+    let message = format!("a body has at most {max_bytes} bytes{when}");
     HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send less at once, or use `thalweg produce`")
 }
 
@@ -118,16 +188,8 @@ struct Reader {
 
 impl Reader {
     fn new(head: &Parts, body: Body, max_bytes: usize) -> Result<Reader, HttpError> {
-        if head.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
-            let remedy = "send it without Content-Encoding";
-            return Err(HttpError::refused(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "the body is compressed",
-                remedy,
-            ));
-        }
         match announced(head) {
-            Some(len) if len > max_bytes => Err(too_large(max_bytes)),
+            Some(len) if len > max_bytes => Err(too_large(max_bytes, "")),
             _ => {
                 Ok(Reader { body, bytes: BytesMut::new(), max_bytes, deadline: Instant::now() + TIME_LIMIT })
             }
@@ -148,7 +210,7 @@ impl Reader {
             };
             self.bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             if self.bytes.len() > self.max_bytes {
-                return Err(too_large(self.max_bytes));
+                return Err(too_large(self.max_bytes, ""));
             }
         }
         Ok(false)

@@ -41,7 +41,7 @@ impl HttpError {
     /// A request with another method than these.
     pub(crate) fn wrong_method(allowed: &'static str) -> HttpError {
         let message = format!("this path has only the methods {allowed}");
-        let remedy = "PUT /topics/NAME creates a topic, its records are at /topics/NAME/records, and `thalweg topic delete` deletes it";
+        let remedy = "PUT /topics/NAME creates a topic, and its records are at /topics/NAME/records; /openapi.json describes all paths";
         HttpError {
             allowed: Some(allowed),
             ..HttpError::refused(StatusCode::METHOD_NOT_ALLOWED, message, remedy)
@@ -53,14 +53,19 @@ impl HttpError {
         self.error.is_after_written() || (self.status.is_server_error() && self.error.maybe_written())
     }
 
+    /// Whether the same request can succeed later.
+    pub(crate) fn is_retriable(&self) -> bool {
+        self.status.is_server_error() && self.error.retriable() != Retriable::No
+            || self.status == StatusCode::TOO_MANY_REQUESTS
+    }
+
     /// The value of the field `error`.
     pub(crate) fn to_json(&self) -> Value {
         json!({
             "code": self.error.code.as_str(),
             "message": self.error.message,
             "remedy": self.remedy,
-            "retriable": self.status.is_server_error() && self.error.retriable() != Retriable::No
-                || self.status == StatusCode::TOO_MANY_REQUESTS,
+            "retriable": self.is_retriable(),
         })
     }
 
@@ -101,6 +106,10 @@ impl From<ApiError> for HttpError {
 
 impl From<Status> for HttpError {
     fn from(status: Status) -> HttpError {
+        if status.code() == Code::ResourceExhausted && status.message().starts_with("the headers") {
+            let remedy = "use a smaller token, or start the broker with a higher --max-header-size";
+            return HttpError::refused(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, status.message(), remedy);
+        }
         let of_transport = || {
             let code = match status.code() {
                 Code::DeadlineExceeded | Code::Cancelled => ErrorCode::RequestTimedOut,
@@ -119,11 +128,12 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
             "list the topics with GET /topics, or create this one with PUT /topics/NAME"
         }
         (ErrorCode::UnknownPartition, _) => "GET /topics tells the number of partitions; the first one is 0",
+        (ErrorCode::UnknownGroup, _) => "list the groups with GET /groups",
         (ErrorCode::TopicAlreadyExists, _) => "use that topic, or choose another name",
         (ErrorCode::OffsetOutOfRange, _) => "choose an offset in that range, or from=earliest",
         (ErrorCode::MessageTooLarge, _) => "send less at once, or raise the topic's max.message.bytes",
         (_, StatusCode::UNAUTHORIZED) => {
-            "send \"Authorization: Bearer TOKEN\"; `thalweg token create USER` makes a token"
+            "send \"Authorization: Bearer TOKEN\", or the token as a password; `thalweg token create USER` makes a token"
         }
         (_, StatusCode::FORBIDDEN) => "ask an administrator for this right: `thalweg acl add`",
         (_, StatusCode::TOO_MANY_REQUESTS) => "wait a second, and send the request again",

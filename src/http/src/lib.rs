@@ -6,20 +6,29 @@
 
 mod assets;
 mod body;
+mod cookie;
+mod credential;
 mod error;
+mod groups;
 mod guard;
+mod input;
 mod query;
 mod read;
+mod record_headers;
 mod session;
 mod topics;
 mod upstream;
 mod write;
 
 use body::Bodies;
+use cookie::Cookie;
 use error::{HttpError, JSON};
 use futures_util::future::BoxFuture;
-use http::header::CONTENT_TYPE;
+use guard::Caller;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
+use http_body::Body as _;
 use query::Query;
 use std::sync::Arc;
 use thalweg_runtime::server::{Calls, WebFront};
@@ -33,6 +42,10 @@ use upstream::Upstream;
 pub struct Settings {
     /// The host names that requests may have, besides IP addresses and `localhost`. `*` allows all.
     pub hosts: Vec<String>,
+    /// The origins whose pages may use the API, as browsers write them.
+    pub origins: Vec<String>,
+    /// A path that a proxy leaves before the paths of requests. May be empty.
+    pub path_prefix: String,
     /// The cluster's id. It keeps the cookies of several clusters on one host apart.
     pub cluster_id: String,
     /// The largest body of a request, in bytes.
@@ -52,47 +65,74 @@ impl Front {
         Front { bodies: Bodies::new(settings.max_body_bytes), settings }
     }
 
-    async fn route(&self, mut request: Request<Body>, calls: Calls) -> Result<Response<Body>, HttpError> {
+    /// Answers a request that the guards let through.
+    async fn guarded(&self, mut request: Request<Body>, calls: Calls) -> Result<Response<Body>, HttpError> {
         guard::check_host(&request, &self.settings.hosts)?;
+        remove_prefix(&mut request, &self.settings.path_prefix);
         if let Some(asset) = assets::answer(&request) {
             return Ok(asset);
         }
-        guard::check_origin(&request)?;
-        let cookie = session::Cookie::of(&self.settings.cluster_id);
-        if is_grpc_web(&request) {
-            cookie.authorize(request.headers_mut());
-            let Ok(response) = GrpcWebLayer::new().layer(calls).oneshot(request).await;
+        let caller = guard::check_origin(&request, &self.settings)?;
+        if let Some(answer) = caller.preflight(&request) {
+            return Ok(answer);
+        }
+        let mut response = self.serve(request, calls, &caller).await.unwrap_or_else(HttpError::into_response);
+        caller.add_headers(&mut response);
+        Ok(response)
+    }
+
+    async fn serve(
+        &self,
+        request: Request<Body>,
+        calls: Calls,
+        caller: &Caller,
+    ) -> Result<Response<Body>, HttpError> {
+        let (mut head, body) = request.into_parts();
+        let cookie = Cookie::of(&self.settings.cluster_id);
+        if is_grpc_web(&head) {
+            credential::prepare_call(&mut head.headers, caller.may_use_cookie().then_some(&cookie));
+            let Ok(response) =
+                GrpcWebLayer::new().layer(calls).oneshot(Request::from_parts(head, body)).await;
             return Ok(response.map(Body::new));
         }
-        let (head, body) = request.into_parts();
         let (upstream, query) =
             (Upstream::new(calls, &head), Query::parse(head.uri.query().unwrap_or_default()));
         let path =
             Vec::from_iter(head.uri.path().trim_matches('/').split('/').take(4).map(query::decode_path));
         let path = Vec::from_iter(path.iter().map(String::as_str));
-        match (&path[..], &head.method) {
+        let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
+        match (&path[..], method) {
             (["topics"], &Method::GET) => topics::list(upstream, query).await,
+            (["topics", name], &Method::GET) => topics::describe(upstream, name, query).await,
             (["topics", name], &Method::PUT) => {
                 topics::create(upstream, name, query, &body::read_small(&head, body).await?).await
             }
-            (["topics", name, "records"], &Method::GET) => read::read(upstream, name, query).await,
+            (["topics", name], &Method::DELETE) => topics::delete(upstream, name, query).await,
+            (["topics", name, "records"], &Method::GET) => {
+                read::read(upstream, name, query, &head.headers).await
+            }
             (["topics", name, "records"], &Method::POST) => {
                 let options = write::Options::parse(query, &head.headers)?;
-                let body = self.bodies.read(upstream.clone(), &head, body, options.has_lines()).await?;
-                write::write(upstream, name, &options, &body.bytes).await
+                write::write(upstream, name, options, &self.bodies, &head, body).await
+            }
+            (["groups"], &Method::GET) => groups::list(upstream, query).await,
+            (["groups", id], &Method::GET) => groups::describe(upstream, id, query).await,
+            (["session"], _) if !caller.may_use_cookie() => {
+                Err(guard::other_site("only the console can log in"))
             }
             (["session"], &Method::POST) => {
-                cookie.log_in(upstream, &head, &body::read_small(&head, body).await?).await
+                session::log_in(upstream, &cookie, query, &head, &body::read_small(&head, body).await?).await
             }
-            (["session"], &Method::DELETE) => cookie.log_out(upstream, &head).await,
-            (["topics"], _) => Err(HttpError::wrong_method("GET")),
-            (["topics", _], _) => Err(HttpError::wrong_method("PUT")),
-            (["topics", _, "records"], _) => Err(HttpError::wrong_method("GET, POST")),
+            (["session"], &Method::DELETE) => Ok(session::log_out(upstream, &cookie, &head).await),
+            (["topics"] | ["groups"] | ["groups", _], _) => Err(HttpError::wrong_method("GET, HEAD")),
+            (["topics", _], _) => Err(HttpError::wrong_method("GET, HEAD, PUT, DELETE")),
+            (["topics", _, "records"], _) => Err(HttpError::wrong_method("GET, HEAD, POST")),
             (["session"], _) => Err(HttpError::wrong_method("POST, DELETE")),
             _ => Err(HttpError::refused(
                 StatusCode::NOT_FOUND,
-                "this path does not exist",
-                "use /topics or /topics/NAME/records; /openapi.json describes them. gRPC has the port of --listen",
+                format!("the path {} does not exist", head.uri.path()),
+                "use /topics, /topics/NAME/records or /groups; /openapi.json describes them. If a proxy passes its own \
+                 path on, name that with --http-path-prefix. gRPC has the port of --listen",
             )),
         }
     }
@@ -101,19 +141,39 @@ impl Front {
 impl WebFront for Front {
     fn answer(self: Arc<Self>, request: Request<Body>, calls: Calls) -> BoxFuture<'static, Response<Body>> {
         Box::pin(async move {
-            let mut response = self.route(request, calls).await.unwrap_or_else(HttpError::into_response);
+            let is_head = request.method() == Method::HEAD;
+            let mut response = self.guarded(request, calls).await.unwrap_or_else(HttpError::into_response);
             guard::add_headers(response.headers_mut());
+            if is_head {
+                let length =
+                    std::mem::take(response.body_mut()).size_hint().exact().filter(|length| *length > 0);
+                response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));
+            }
             response
         })
     }
 }
 
-fn is_grpc_web(request: &Request<Body>) -> bool {
-    request
-        .headers()
-        .get(CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc-web"))
-        && !request.uri().path().starts_with("/topics")
+/// Removes what a proxy has left before the path: the prefix, and further slashes.
+fn remove_prefix(request: &mut Request<Body>, prefix: &str) {
+    let whole = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let path = whole.trim_start_matches('/');
+    let behind = path
+        .strip_prefix(prefix.trim_matches('/'))
+        .filter(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
+    let path = behind.unwrap_or(path).trim_start_matches('/');
+    if path.len() + 1 < whole.len() {
+        let mut parts = request.uri().clone().into_parts();
+        parts.path_and_query = format!("/{path}").parse().ok();
+        if let Ok(uri) = parts.try_into() {
+            *request.uri_mut() = uri;
+        }
+    }
+}
+
+fn is_grpc_web(head: &Parts) -> bool {
+    head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc-web"))
+        && !head.uri.path().starts_with("/topics")
 }
 
 /// An answer with one line of JSON.
@@ -124,8 +184,17 @@ fn json_response(status: StatusCode, value: &serde_json::Value) -> Response<Body
     response
 }
 
-/// Parses bytes as a query and as the body of a write. For the fuzz target.
+/// Parses the query and the body of a write, which also stands for its headers. For the fuzz target.
 pub fn check_write(query: &str, body: &[u8]) -> bool {
+    let mut headers = http::HeaderMap::new();
+    if let Ok(value) = http::HeaderValue::from_bytes(body) {
+        for name in ["ce-specversion", "traceparent", "authorization", "cookie"] {
+            headers.insert(name, value.clone());
+        }
+    }
+    Cookie::of("").token(&headers);
+    let _ = write::Options::parse(Query::parse(query), &headers);
+    let _ = read::Options::parse("t", Query::parse(query), &headers);
     let options = write::Options::parse(Query::parse(query), &http::HeaderMap::new());
     options.and_then(|options| options.records(&bytes::Bytes::copy_from_slice(body))).is_ok()
 }

@@ -74,19 +74,22 @@ impl Query {
     }
 
     /// A parameter without a value counts as true.
-    pub(crate) fn flag(&mut self, name: &'static str) -> Result<bool, HttpError> {
+    pub(crate) fn flag(&mut self, name: &'static str) -> Result<Option<bool>, HttpError> {
         let parse = |text: &str| match &*text.to_ascii_lowercase() {
             "" | "true" | "1" | "yes" => Some(true),
             "false" | "0" | "no" => Some(false),
             _ => None,
         };
-        Ok(self.with(name, "true or false", parse)?.unwrap_or(false))
+        self.with(name, "true or false", parse)
     }
 
     /// Refuses the parameters that are left.
     pub(crate) fn finish(self) -> Result<(), HttpError> {
         let Some((name, _)) = self.given.first() else { return Ok(()) };
-        let known = self.known.join(", ");
-        Err(HttpError::invalid(format!("unknown parameter {name:?}; the known ones are {known}"), REMEDY))
+        let known = match &self.known[..] {
+            [] => "this request has none".to_owned(),
+            names => format!("the known ones are {}", names.join(", ")),
+        };
+        Err(HttpError::invalid(format!("unknown parameter {name:?}; {known}"), REMEDY))
     }
 }

@@ -1,13 +1,14 @@
-//! The console's login. The token stays in a cookie that scripts cannot read, and only gRPC-Web uses it.
+//! The console's login. Only gRPC-Web uses its cookie.
 
+use crate::cookie::Cookie;
+use crate::credential::bearer;
 use crate::error::HttpError;
 use crate::json_response;
+use crate::query::Query;
 use crate::upstream::Upstream;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use http::header::{AUTHORIZATION, COOKIE, ORIGIN, SET_COOKIE};
+use http::header::SET_COOKIE;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 use thalweg_proto::v1;
@@ -17,10 +18,6 @@ use tonic::body::Body;
 
 /// How long a login with a password lasts: a working day.
 const LIFETIME_MS: u64 = 10 * 3_600_000;
-/// Browsers drop a cookie of more than 4,096 bytes.
-const MAX_TOKEN_BYTES: usize = 3_000;
-/// With this prefix, a browser accepts the cookie only over TLS, and only from this very host.
-const SECURE_PREFIX: &str = "__Host-";
 
 /// The body of `POST /session`.
 #[derive(Deserialize)]
@@ -30,100 +27,52 @@ enum Login {
     Token { token: String },
 }
 
-/// The cookie of one cluster.
-pub(crate) struct Cookie {
-    name: String,
+/// Serves `POST /session`. Each answer stores one part of the cookie, and tells how many there are. The page asks for
+/// the others with `part`.
+pub(crate) async fn log_in(
+    mut upstream: Upstream,
+    cookie: &Cookie,
+    mut query: Query,
+    head: &Parts,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    let part = query.number("part")?.unwrap_or(0);
+    let remedy = r#"send {"user": …, "password": …} or {"token": …}"#;
+    let token = match serde_json::from_slice(body)
+        .map_err(|_| HttpError::invalid("the body is not a login", remedy))?
+    {
+        Login::Password { user, password } => {
+            let principal = if user.starts_with("user:") { user } else { format!("user:{user}") };
+            let request = v1::LoginRequest { principal, password, lifetime_ms: Some(LIFETIME_MS) };
+            LoginServiceClient::new(upstream).login(request).await?.into_inner().token
+        }
+        Login::Token { token } => {
+            let credential = bearer(token.trim().as_bytes());
+            upstream.credentials =
+                vec![credential.ok_or_else(|| HttpError::invalid("a token is one line", remedy))?];
+            AccessServiceClient::new(upstream).describe_caller(v1::DescribeCallerRequest {}).await?;
+            token.trim().to_owned()
+        }
+    };
+    let parts = cookie.store(&head.headers, &token);
+    let parts = parts
+        .ok_or_else(|| HttpError::invalid("the token does not fit into cookies", "use a smaller token"))?;
+    let mut response = json_response(StatusCode::OK, &json!({"parts": parts.len()}));
+    let lines = parts.get(part).cloned().into_iter().chain(cookie.remove(&head.headers, parts.len()));
+    response.headers_mut().extend(lines.map(|line| (SET_COOKIE, line)));
+    Ok(response)
 }
 
-impl Cookie {
-    pub(crate) fn of(cluster_id: &str) -> Cookie {
-        Cookie { name: format!("thalweg-{:x}", crc32c::crc32c(cluster_id.as_bytes())) }
-    }
-
-    /// The value for the header `authorization`, if the request has the cookie.
-    fn credential(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let lines =
-            headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        let cookies = lines.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='));
-        let own = cookies.filter(|(name, _)| name.strip_prefix(SECURE_PREFIX).unwrap_or(name) == self.name);
-        let (_, value) = own.max_by_key(|(name, _)| name.len())?;
-        bearer(&URL_SAFE_NO_PAD.decode(value).ok()?)
-    }
-
-    /// Turns the cookie into the request's credential, unless it has one.
-    pub(crate) fn authorize(&self, headers: &mut HeaderMap) {
-        if let Some(credential) = self.credential(headers) {
-            headers.entry(AUTHORIZATION).or_insert(credential);
-        }
-        headers.remove(COOKIE);
-    }
-
-    /// An answer that stores the token, or removes it.
-    fn set(&self, head: &Parts, token: Option<&str>) -> Response<Body> {
-        let is_secure =
-            head.headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
-        let (prefix, secure) = if is_secure { (SECURE_PREFIX, "; Secure") } else { ("", "") };
-        let value = token.map_or("; Max-Age=0".to_owned(), |token| URL_SAFE_NO_PAD.encode(token));
-        let cookie = format!("{prefix}{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}", self.name);
-        let mut response = json_response(StatusCode::OK, &json!({}));
-        response.headers_mut().extend(HeaderValue::try_from(cookie).map(|cookie| (SET_COOKIE, cookie)));
-        response
-    }
-
-    /// Serves `POST /session`.
-    pub(crate) async fn log_in(
-        &self,
-        mut upstream: Upstream,
-        head: &Parts,
-        body: &[u8],
-    ) -> Result<Response<Body>, HttpError> {
-        let remedy = r#"send {"user": …, "password": …} or {"token": …}"#;
-        let token = match serde_json::from_slice(body)
-            .map_err(|_| HttpError::invalid("the body is not a login", remedy))?
-        {
-            Login::Password { user, password } => {
-                let principal = if user.starts_with("user:") { user } else { format!("user:{user}") };
-                let request = v1::LoginRequest { principal, password, lifetime_ms: Some(LIFETIME_MS) };
-                LoginServiceClient::new(upstream).login(request).await?.into_inner().token
-            }
-            Login::Token { token } => {
-                let credential = bearer(token.trim().as_bytes()).filter(|_| token.len() <= MAX_TOKEN_BYTES);
-                let wrong = || {
-                    HttpError::invalid(
-                        format!("a token is one line of at most {MAX_TOKEN_BYTES} bytes"),
-                        remedy,
-                    )
-                };
-                upstream.credentials = vec![credential.ok_or_else(wrong)?];
-                AccessServiceClient::new(upstream).describe_caller(v1::DescribeCallerRequest {}).await?;
-                token.trim().to_owned()
-            }
-        };
-        Ok(self.set(head, Some(&token)))
-    }
-
-    /// Serves `DELETE /session`. A login with a password ends. Another token stays valid.
-    pub(crate) async fn log_out(
-        &self,
-        mut upstream: Upstream,
-        head: &Parts,
-    ) -> Result<Response<Body>, HttpError> {
-        upstream.credentials = Vec::from_iter(self.credential(&head.headers));
-        let ended =
-            AccessServiceClient::new(upstream).logout(v1::LogoutRequest {}).await.map_err(HttpError::from);
-        // The browser forgets the token in any case.
-        let mut response = self.set(head, None);
-        if let Some(error) = ended.err().filter(|error| error.status != StatusCode::UNAUTHORIZED) {
-            let cookie = response.headers_mut().remove(SET_COOKIE);
-            response = error.into_response();
-            response.headers_mut().extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
-        }
-        Ok(response)
-    }
-}
-
-fn bearer(token: &[u8]) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_bytes(&[b"Bearer ", token].concat()).ok()?;
-    value.set_sensitive(true);
-    Some(value)
+/// Serves `DELETE /session`. A login with a password ends. Another token stays valid.
+pub(crate) async fn log_out(mut upstream: Upstream, cookie: &Cookie, head: &Parts) -> Response<Body> {
+    upstream.credentials = Vec::from_iter(cookie.token(&head.headers).and_then(|token| bearer(&token)));
+    let ended =
+        AccessServiceClient::new(upstream).logout(v1::LogoutRequest {}).await.map_err(HttpError::from);
+    let mut response = match ended.err().filter(|error| error.status != StatusCode::UNAUTHORIZED) {
+        Some(error) => error.into_response(),
+        None => json_response(StatusCode::OK, &json!({})),
+    };
+    // The browser forgets the token in any case.
+    response.headers_mut().extend(cookie.remove(&head.headers, 0).map(|line| (SET_COOKIE, line)));
+    response
 }

@@ -1,4 +1,4 @@
-//! Lists and creates topics.
+//! Lists, describes, creates and deletes topics.
 
 use crate::body::as_utf8;
 use crate::error::HttpError;
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
+use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use tonic::body::Body;
 
 /// Serves `GET /topics`.
@@ -77,6 +78,73 @@ pub(crate) async fn create(
         StatusCode::CREATED,
         &topic_json(name, created.partition_count, created.replication_factor),
     ))
+}
+
+/// Serves `GET /topics/NAME`. What is not known of a partition is null.
+pub(crate) async fn describe(
+    upstream: Upstream,
+    name: &str,
+    query: Query,
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
+    let result =
+        AdminServiceClient::new(upstream.clone()).describe_topics(request).await?.into_inner().results.pop();
+    let topic = result.and_then(|result| result.topic).unwrap_or_default();
+    let ends = ends(upstream, &topic).await?;
+    let state = |partition: &v1::Partition| {
+        let end = ends.get(&partition.partition);
+        json!({
+            "partition": partition.partition,
+            "leader": Some(partition.leader_id).filter(|id| *id >= 0),
+            "replicas": partition.replicas,
+            "isr": partition.isr,
+            "first_offset": end.and_then(|end| end.log_start_offset),
+            "next_offset": end.map(|end| end.offset),
+            "bytes": end.and_then(|end| end.log_bytes),
+        })
+    };
+    let mut described = topic_json(name, topic.partitions.len() as i32, topic.replication_factor);
+    described["configs"] = json!(topic.configs);
+    described["partition_states"] = topic.partitions.iter().map(state).collect();
+    Ok(json_response(StatusCode::OK, &described))
+}
+
+/// The ends of the partitions whose leaders answer.
+async fn ends(
+    upstream: Upstream,
+    topic: &v1::Topic,
+) -> Result<BTreeMap<i32, v1::ListOffsetsResult>, HttpError> {
+    let led = topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+    let partitions = Vec::from_iter(led.map(|led| v1::ListOffsetsPartition {
+        topic: topic.name.clone(),
+        partition: led.partition,
+        ..Default::default()
+    }));
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request = v1::ListOffsetsRequest { partitions, ..Default::default() };
+    let results =
+        match ConsumerServiceClient::new(upstream).list_offsets(request).await.map_err(HttpError::from) {
+            Ok(answer) => answer.into_inner().results,
+            // The error of a single partition is that of the call.
+            Err(error) if error.status.is_server_error() => Vec::new(),
+            Err(error) => return Err(error),
+        };
+    Ok(results.into_iter().filter(|end| end.error.is_none()).map(|end| (end.partition, end)).collect())
+}
+
+/// Serves `DELETE /topics/NAME`.
+pub(crate) async fn delete(
+    upstream: Upstream,
+    name: &str,
+    query: Query,
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()], validate_only: false };
+    AdminServiceClient::new(upstream).delete_topics(request).await?;
+    Ok(json_response(StatusCode::OK, &json!({"deleted": name})))
 }
 
 fn topic_json(name: &str, partitions: i32, replication_factor: i32) -> Value {

@@ -1,5 +1,7 @@
 //! [`Upstream`]: the broker's gRPC services, called on behalf of one HTTP request.
 
+use crate::credential;
+use crate::record_headers::TRACE_HEADERS;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Extensions, HeaderValue, Request, Response};
@@ -9,19 +11,21 @@ use thalweg_runtime::server::Calls;
 use tonic::body::Body;
 use tower::Service;
 
-/// A transport for the generated clients. Each call has the request's credential and connection.
+/// A transport for the generated clients. Each call has the request's credential, trace context and connection.
 #[derive(Clone)]
 pub(crate) struct Upstream {
     calls: Calls,
     /// The values of the header `authorization`.
     pub(crate) credentials: Vec<HeaderValue>,
+    trace: [Option<(&'static str, HeaderValue)>; 2],
     connection: Extensions,
 }
 
 impl Upstream {
     pub(crate) fn new(calls: Calls, head: &Parts) -> Upstream {
-        let credentials = head.headers.get_all(AUTHORIZATION).iter().cloned().collect();
-        Upstream { calls, credentials, connection: head.extensions.clone() }
+        let credentials = credential::of_request(&head.headers);
+        let trace = TRACE_HEADERS.map(|name| Some((name, head.headers.get(name)?.clone())));
+        Upstream { calls, credentials, trace, connection: head.extensions.clone() }
     }
 }
 
@@ -37,6 +41,9 @@ impl Service<Request<Body>> for Upstream {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         for credential in &self.credentials {
             request.headers_mut().append(AUTHORIZATION, credential.clone());
+        }
+        for (name, value) in self.trace.iter().flatten() {
+            request.headers_mut().insert(*name, value.clone());
         }
         request.extensions_mut().extend(self.connection.clone());
         self.calls.call(request)

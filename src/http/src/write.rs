@@ -1,31 +1,32 @@
-//! Writes a body as one record, or its lines as many.
+//! Writes a body as one record, or its parts as many.
 
-use crate::body::{SMALL_BYTES, as_utf8};
+use crate::body::{Bodies, SMALL_BYTES, in_background};
 use crate::error::HttpError;
+use crate::input::Input;
 use crate::json_response;
 use crate::query::Query;
+use crate::record_headers::{self, TRACE_HEADERS};
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_core::{ErrorCode, Timestamp};
+use std::sync::Arc;
+use thalweg_core::Timestamp;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::blocking;
 use tonic::body::Body;
 
 /// The most records of one request.
 const MAX_RECORDS: usize = 100_000;
 /// The most headers in the lines of one request.
 const MAX_HEADERS: usize = 500_000;
-/// The most values in the JSON of one line. Each takes much more memory than its text.
-const MAX_VALUES: usize = 10_000;
-/// The most bytes that the key and the headers in the URL add to all records together.
+/// The most bytes that the key and the headers of the request add to all records together.
 const MAX_ADDED_BYTES: usize = 16 << 20;
 /// How many partitions that the lines name are written at the same time.
 const CALLS_AT_ONCE: usize = 16;
@@ -38,25 +39,17 @@ const JSON_LINES: [&str; 5] = [
     "application/x-jsonlines",
 ];
 
-/// What the body is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Input {
-    /// One value.
-    Body,
-    /// A value in each line.
-    Lines,
-    /// A record as JSON in each line.
-    Json,
-}
-
 /// The parameters of a write.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    input: Input,
+    /// `None`: JSON lines, which may be records or values.
+    input: Option<Input>,
     /// For the records without a key of their own.
     key: Option<Bytes>,
     /// For all records.
     headers: Vec<v1::Header>,
+    /// For the records without a trace context of their own.
+    trace_context: Vec<v1::Header>,
     partition: Option<i32>,
     keeps_partitions: bool,
 }
@@ -65,136 +58,134 @@ pub(crate) struct Options {
 type Line = (v1::Record, Option<i32>);
 
 impl Options {
-    pub(crate) fn parse(mut query: Query, headers: &HeaderMap) -> Result<Options, HttpError> {
-        let kind = headers
+    pub(crate) fn parse(mut query: Query, request: &HeaderMap) -> Result<Options, HttpError> {
+        let kind = request
             .get(CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok()?.split(';').next())
             .unwrap_or_default();
-        let is_json = JSON_LINES.iter().any(|known| known.eq_ignore_ascii_case(kind.trim()));
-        let input = query.with("input", "body, lines or json", |text| match text {
-            "body" => Some(Input::Body),
-            "lines" => Some(Input::Lines),
-            "json" => Some(Input::Json),
-            _ => None,
-        })?;
+        let has_lines = JSON_LINES.iter().any(|known| known.eq_ignore_ascii_case(kind.trim()))
+            && !record_headers::is_cloud_event(request);
+        let input = query.with("input", "body, lines, json, values or array", Input::named)?;
         let header = |text: &Bytes| {
             let colon = text.iter().position(|byte| *byte == b':')?;
-            let key = str::from_utf8(&text[..colon]).ok()?.to_owned();
-            Some(v1::Header { key, value: Some(text.slice(colon + 1..)) })
+            Some(v1::Header::new(&text[..colon], Some(text.slice(colon + 1..))))
         };
-        let headers = query.all("header").iter().map(header).collect::<Option<_>>();
+        let headers = query.all("header").iter().map(header).collect::<Option<Vec<_>>>();
+        let mut headers =
+            headers.ok_or_else(|| HttpError::invalid("a header has no name", "write header=NAME:VALUE"))?;
+        headers.extend(record_headers::of_request(request, &query.all("copy_header"))?);
         let options = Options {
-            input: input.unwrap_or(if is_json { Input::Json } else { Input::Body }),
+            input: input.or((!has_lines).then_some(Input::Body)),
             key: query.bytes("key")?,
-            headers: headers
-                .ok_or_else(|| HttpError::invalid("a header has no name", "write header=NAME:VALUE"))?,
+            headers,
+            trace_context: record_headers::trace_context(request),
             partition: query.number("partition")?,
-            keeps_partitions: query.flag("keep_partitions")?,
+            keeps_partitions: query.flag("keep_partitions")?.unwrap_or(false),
         };
         query.finish().map(|()| options)
     }
 
-    /// Whether each line of the body is a record.
-    pub(crate) fn has_lines(&self) -> bool {
-        self.input != Input::Body
-    }
-
-    /// The records of a body. An error in any line refuses all.
-    pub(crate) fn records(&self, body: &Bytes) -> Result<Vec<Line>, HttpError> {
-        let text = if self.input == Input::Json { as_utf8(body)? } else { body };
-        let added =
-            self.headers.iter().map(|header| size_of::<v1::Header>() + header.key.len()).sum::<usize>();
-        let most = MAX_RECORDS.min(MAX_ADDED_BYTES / (added + self.copied_bytes() + 1));
-        let lines = text.split_inclusive(|byte| *byte == b'\n' && self.has_lines());
-        let (mut records, mut headers) = (Vec::new(), 0);
-        for (line, number) in lines.zip(1..) {
-            let record = match self.input {
-                Input::Json if line.trim_ascii().is_empty() => continue,
-                Input::Json => exported(line).map_err(|why| {
-                    let remedy = r#"write each record in one line, like {"key": "k", "value": "text"}. To store JSON as it is, use input=body, or input=lines for one value in each line"#;
-                    HttpError::invalid(format!("line {number} is not a record: {why}"), remedy)
-                })?,
-                Input::Lines => with_value(body.slice_ref(line.strip_suffix(b"\n").unwrap_or(line))),
-                Input::Body => with_value(body.clone()),
-            };
-            headers += record.0.headers.len();
-            if records.len() == most || headers > MAX_HEADERS {
-                let message =
-                    format!("this request may have at most {most} records and {MAX_HEADERS} headers");
-                return Err(HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once"));
-            }
-            records.push(record);
-        }
-        if records.is_empty() && self.input == Input::Body {
-            records.push(with_value(Bytes::new()));
-        }
-        for (record, _) in &mut records {
-            record.key = record.key.take().or_else(|| self.key.clone());
-            record.headers.extend_from_slice(&self.headers);
-        }
-        match records.is_empty() {
-            true => Err(HttpError::invalid(
+    /// What the body is, and how many records it has. It needs no memory for them.
+    fn count(&self, body: &[u8]) -> Result<(Input, usize), HttpError> {
+        let (input, mut count) = (self.input.unwrap_or_else(|| Input::of_json_lines(body)), 0);
+        input.split(body, |_| {
+            count += 1;
+            Ok(())
+        })?;
+        let headers = self.headers.iter().chain(&self.trace_context);
+        let added = headers.map(|header| size_of::<v1::Header>() + header.payload_bytes()).sum::<usize>();
+        let most = MAX_RECORDS.min(MAX_ADDED_BYTES / (added + self.key.as_ref().map_or(0, Bytes::len) + 1));
+        match count {
+            // A sender's empty batch.
+            0 if input == Input::Array => Ok((input, 0)),
+            0 => Err(HttpError::invalid(
                 "the body has no line",
                 "with curl, send a file with --data-binary @FILE",
             )),
-            false => Ok(records),
+            _ if count > most => Err(too_many(format!("{most} records"))),
+            _ => Ok((input, count)),
         }
     }
 
-    /// The bytes of the key and of the headers' values, which each record gets.
-    fn copied_bytes(&self) -> usize {
-        self.headers.iter().flat_map(|header| &header.value).chain(&self.key).map(Bytes::len).sum()
+    /// The records of a body. An error in any of them refuses all.
+    pub(crate) fn records(&self, body: &Bytes) -> Result<Vec<Line>, HttpError> {
+        self.records_of(self.count(body)?.0, body)
+    }
+
+    fn records_of(&self, input: Input, body: &Bytes) -> Result<Vec<Line>, HttpError> {
+        let (mut records, mut headers) = (Vec::new(), 0);
+        input.split(body, |bytes| {
+            if headers > MAX_HEADERS {
+                return Ok(());
+            }
+            let (mut record, partition) = match input {
+                Input::Json => exported(bytes)?,
+                _ => (v1::Record { value: Some(body.slice_ref(bytes)), ..Default::default() }, None),
+            };
+            headers += record.headers.len();
+            record.key = record.key.or_else(|| self.key.clone());
+            record.headers.extend_from_slice(&self.headers);
+            if record.headers.iter().all(|header| header.key != TRACE_HEADERS[0]) {
+                record.headers.extend_from_slice(&self.trace_context);
+            }
+            records.push((record, partition));
+            Ok(())
+        })?;
+        if headers > MAX_HEADERS { Err(too_many(format!("{MAX_HEADERS} headers"))) } else { Ok(records) }
     }
 }
 
-fn with_value(value: Bytes) -> Line {
-    (v1::Record { value: Some(value), ..Default::default() }, None)
-}
-
-/// About how many values some JSON has: its commas and opening brackets outside of strings.
-fn count_values(json: &[u8]) -> usize {
-    let (mut count, mut in_string, mut is_escaped) = (0, false, false);
-    for byte in json {
-        count += usize::from(!in_string && b",[{".contains(byte));
-        in_string ^= *byte == b'"' && !is_escaped;
-        is_escaped = *byte == b'\\' && !is_escaped;
-    }
-    count
+fn too_many(limit: String) -> HttpError {
+    let message = format!("this request may have at most {limit}");
+    HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once")
 }
 
 fn exported(line: &[u8]) -> Result<Line, String> {
-    if line.len() > MAX_VALUES && count_values(line) > MAX_VALUES {
-        return Err(format!("it has more than {MAX_VALUES} JSON values"));
-    }
     let exported = thalweg_json::parse(line)?;
-    let header = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
-        let key = String::from_utf8(key).map_err(|_| "the name of a header is not UTF-8".to_owned())?;
-        Ok(v1::Header { key, value: value.map(Bytes::from) })
-    };
     let record = v1::Record {
         key: exported.key.map(Bytes::from),
         value: exported.value.map(Bytes::from),
-        headers: exported.headers.into_iter().map(header).collect::<Result<_, String>>()?,
+        headers: exported
+            .headers
+            .into_iter()
+            .map(|(key, value)| v1::Header::new(&key, value.map(Bytes::from)))
+            .collect(),
         timestamp_ms: exported.timestamp.map(Timestamp::as_millis),
         ..Default::default()
     };
     Ok((record, exported.partition))
 }
 
+/// Parses a body, on another thread if it is large.
+async fn parsed<T: Send + 'static>(
+    options: &Arc<Options>,
+    body: &Bytes,
+    parse: impl FnOnce(&Options, &Bytes) -> Result<T, HttpError> + Send + 'static,
+) -> Result<T, HttpError> {
+    if body.len() <= SMALL_BYTES {
+        return parse(options, body);
+    }
+    let (options, body) = (Arc::clone(options), body.clone());
+    in_background(move || parse(&options, &body)).await?
+}
+
 /// Serves `POST /topics/NAME/records`. The status is 200 only if all records are acknowledged.
 pub(crate) async fn write(
     upstream: Upstream,
     topic: &str,
-    options: &Options,
-    body: &Bytes,
+    options: Options,
+    bodies: &Bodies,
+    head: &Parts,
+    body: Body,
 ) -> Result<Response<Body>, HttpError> {
-    let records = if body.len() <= SMALL_BYTES {
-        options.records(body)?
-    } else {
-        let (options, body) = (options.clone(), body.clone());
-        let parsed = blocking::run(move || options.records(&body)).await;
-        parsed.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
-    };
+    let (options, body) = (&Arc::new(options), bodies.read(upstream.clone(), head, body).await?);
+    let (input, count) = parsed(options, &body.bytes, |options, body| options.count(body)).await?;
+    if count == 0 {
+        // The sender must still learn of a wrong topic or credential.
+        partition_count(upstream.clone(), topic).await?;
+    }
+    let _room = bodies.room_for_records(upstream.clone(), count).await?;
+    let records = parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
@@ -234,10 +225,7 @@ async fn by_partition(
     if options.partition.is_none()
         && records.iter().any(|(record, named)| record.key.is_none() && named.is_some())
     {
-        let request = v1::DescribeTopicsRequest { names: vec![topic.to_owned()] };
-        let described =
-            AdminServiceClient::new(upstream).describe_topics(request).await?.into_inner().results.pop();
-        count = described.and_then(|result| result.topic).map_or(0, |topic| topic.partitions.len());
+        count = partition_count(upstream, topic).await?;
     }
     let mut sorted: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (index, (record, named)) in records.into_iter().enumerate() {
@@ -246,6 +234,13 @@ async fn by_partition(
         sorted.entry(options.partition.or(named.filter(keeps))).or_default().push((index, record));
     }
     Ok(sorted)
+}
+
+async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpError> {
+    let request = v1::DescribeTopicsRequest { names: vec![topic.to_owned()] };
+    let described =
+        AdminServiceClient::new(upstream).describe_topics(request).await?.into_inner().results.pop();
+    Ok(described.and_then(|result| result.topic).map_or(0, |topic| topic.partitions.len()))
 }
 
 async fn produce(
@@ -284,11 +279,21 @@ mod tests {
     }
 
     #[test]
-    fn only_the_values_outside_of_strings_are_limited() {
-        let numbers = "0,".repeat(MAX_VALUES);
-        assert!(exported(format!(r#"{{"value": "\\\"{numbers}"}}"#).as_bytes()).is_ok());
-        let error = exported(format!(r#"{{"key": "\\", "value": [{numbers}0]}}"#).as_bytes()).unwrap_err();
-        assert!(error.contains("JSON values"), "{error}");
+    fn json_is_stored_as_it_is_written() {
+        let stored = [r#"{"n": 1.50}"#, r#""text""#, "[\n2]"];
+        assert_eq!(values("input=array", b" [{\"n\": 1.50} ,\"text\",[\n2]]\r\n").unwrap(), stored);
+        assert_eq!(values("input=values", b"\xef\xbb\xbf{\"n\": 1.50}\r\n\"text\"[\n2]").unwrap(), stored);
+        assert_eq!(
+            values("input=json", br#"[{"value": {"n": 1.50}}, {"value": "a"}]"#).unwrap(),
+            [stored[0], "a"]
+        );
+        assert_eq!(values("input=array", b"[]").unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn json_lines_are_a_senders_own_only_if_none_is_a_record() {
+        assert_eq!(Input::of_json_lines(b"{\"log\":\"a\"}\n{\"value\":1,\"unit\":\"s\"}"), Input::Values);
+        assert_eq!(Input::of_json_lines(b"{\"skipped\":{}}\n{\"value\":\"a\"}"), Input::Json);
     }
 
     #[test]
@@ -297,6 +302,10 @@ mod tests {
             ("input=json", &b"{\"value\":\"a\"}\n{\"id\":1}"[..], "line 2"),
             ("input=json", b"\xff\xfe{\0", "UTF-16"),
             ("input=json", b"\n", "no line"),
+            ("input=values", b"1\n{", "line 2"),
+            ("input=values", b"\"\xe4\"", "UTF-8"),
+            ("input=array", b"{}", "array"),
+            ("copy_header=a,Cookie", b"", "credential"),
             ("input=lines", &[b'\n'; MAX_RECORDS + 1], "at most 100000"),
             ("kye=1", b"", "kye"),
             ("key=1&key=2", b"", "repeated"),

@@ -3,6 +3,7 @@
 
 mod parse;
 mod print;
+pub mod walk;
 
-pub use parse::{Exported, is_export, parse};
+pub use parse::{Exported, is_export, is_record, parse};
 pub use print::{bytes_json, fields_json, record_json};

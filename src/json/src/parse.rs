@@ -1,12 +1,18 @@
 //! Parses records that `consume -o json` has printed. The inverse of
 //! [`record_json`](crate::record_json).
 
+use crate::walk;
 use base64::Engine;
-use serde_json::{Map, Value};
+use serde::Deserialize;
 use thalweg_core::Timestamp;
 
 /// The fields of an exported record.
 const FIELDS: [&str; 7] = ["headers", "key", "offset", "partition", "timestamp", "topic", "value"];
+/// The most headers of a record.
+const MAX_HEADERS: usize = 500_000;
+
+/// The name and the value of a header.
+type Header = (Vec<u8>, Option<Vec<u8>>);
 
 /// An exported record, to be written again. Its old topic and offset are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -16,96 +22,126 @@ pub struct Exported {
     /// The value.
     pub value: Option<Vec<u8>>,
     /// The name and the value of each header.
-    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub headers: Vec<Header>,
     /// `None` if the record has no timestamp.
     pub timestamp: Option<Timestamp>,
     /// The partition that the record was in, if the line names it.
     pub partition: Option<i32>,
 }
 
-/// Returns whether a line is certainly an exported record: it has all fields and no others.
+/// Returns whether a line is certainly an exported record: it has all fields, as they are printed, and no others.
 pub fn is_export(line: &[u8]) -> bool {
     // Fast path: most lines are no JSON objects.
     if !line.trim_ascii_start().starts_with(b"{") {
         return false;
     }
-    let Ok(Value::Object(fields)) = serde_json::from_slice(line) else { return false };
-    let is = |name: &str, kind: fn(&Value) -> bool| fields.get(name).is_some_and(kind);
-    FIELDS.iter().all(|name| fields.contains_key(*name))
-        && ["offset", "partition", "timestamp"].iter().all(|name| is(name, Value::is_i64))
-        && is("topic", Value::is_string)
-        // Also refuses unknown fields.
-        && record(fields).is_ok()
+    let Ok([Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)]) =
+        fields(line)
+    else {
+        return false;
+    };
+    let are_bytes = |json: &str| json == "null" || json.starts_with('"') || base64_text(json).is_some();
+    [offset, partition, timestamp].iter().all(|number| number.parse::<i64>().is_ok())
+        && topic.starts_with('"')
+        && [key, value].into_iter().all(are_bytes)
+        && parse(line).is_ok()
+}
+
+/// Returns whether a line is meant as a record: it has `value`, and no unknown field.
+pub fn is_record(line: &[u8]) -> bool {
+    matches!(fields(line), Ok([.., Some(_)]))
 }
 
 /// Parses a line. Only `value` is required.
 pub fn parse(line: &[u8]) -> Result<Exported, String> {
-    match serde_json::from_slice(line) {
-        Ok(Value::Object(fields)) => record(fields),
-        Ok(_) => Err("it is not a JSON object".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn record(mut fields: Map<String, Value>) -> Result<Exported, String> {
-    if let Some(unknown) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
-        return Err(format!("unknown field \"{unknown}\"; the known fields are {}", FIELDS.join(", ")));
-    }
-    let value =
-        fields.remove("value").ok_or("\"value\" is missing; write null for a record without a value")?;
-    let timestamp = match fields.remove("timestamp") {
-        None | Some(Value::Null) => None,
-        Some(millis) => {
-            Some(Timestamp(millis.as_i64().ok_or("\"timestamp\" is not a number of milliseconds")?))
-        }
-    };
-    let headers = match fields.remove("headers") {
-        None | Some(Value::Null) => Vec::new(),
-        Some(Value::Array(headers)) => headers.into_iter().map(header).collect::<Result<_, _>>()?,
-        Some(_) => return Err("\"headers\" is not a list".to_owned()),
-    };
-    let partition = match fields.remove("partition") {
-        None | Some(Value::Null) => None,
-        Some(number) => {
-            let number = number.as_i64().and_then(|number| i32::try_from(number).ok());
-            Some(
-                number
-                    .filter(|number| *number >= 0)
-                    .ok_or("\"partition\" is not the number of a partition")?,
-            )
-        }
-    };
+    let [headers, key, _, partition, timestamp, _, value] = fields(line)?;
+    let value = value.ok_or("\"value\" is missing; write null for a record without a value")?;
+    let [headers, partition, timestamp] =
+        [headers, partition, timestamp].map(|field| field.filter(|json| *json != "null"));
+    let timestamp = timestamp
+        .map(|millis| millis.parse().map(Timestamp).or(Err("\"timestamp\" is not a number of milliseconds")));
+    let partition = partition.map(|number| {
+        let number = number.parse().ok().filter(|number| *number >= 0);
+        number.ok_or("\"partition\" is not the number of a partition")
+    });
     Ok(Exported {
-        partition,
-        key: bytes("key", fields.remove("key").unwrap_or_default())?,
+        partition: partition.transpose()?,
+        key: bytes("key", key.unwrap_or("null"))?,
         value: bytes("value", value)?,
-        headers,
-        timestamp: timestamp.filter(|timestamp| *timestamp != Timestamp::NONE),
+        headers: headers.map_or(Ok(Vec::new()), list_of_headers)?,
+        timestamp: timestamp.transpose()?.filter(|timestamp| *timestamp != Timestamp::NONE),
     })
 }
 
-fn header(header: Value) -> Result<(Vec<u8>, Option<Vec<u8>>), String> {
-    let wrong = || "a header must be {\"key\": …, \"value\": …}".to_owned();
-    let Value::Object(mut fields) = header else { return Err(wrong()) };
-    let key = bytes("key", fields.remove("key").unwrap_or_default())?.ok_or_else(wrong)?;
-    let value = bytes("value", fields.remove("value").unwrap_or_default())?;
-    if fields.is_empty() { Ok((key, value)) } else { Err(wrong()) }
+/// The JSON of each of the [`FIELDS`].
+fn fields(line: &[u8]) -> Result<[Option<&str>; FIELDS.len()], String> {
+    let (line, mut found) = (str::from_utf8(line).or(Err("it is not UTF-8"))?, [None; FIELDS.len()]);
+    walk::fields(line, |name, json| {
+        let unknown = || format!("unknown field \"{name}\"; the known fields are {}", FIELDS.join(", "));
+        found[FIELDS.iter().position(|known| *known == name).ok_or_else(unknown)?] = Some(json);
+        Ok(())
+    })?;
+    Ok(found)
 }
 
-/// Decodes bytes that [`bytes_json`](crate::bytes_json) has written.
-fn bytes(name: &str, value: Value) -> Result<Option<Vec<u8>>, String> {
-    match value {
-        Value::Null => return Ok(None),
-        Value::String(text) => return Ok(Some(text.into_bytes())),
-        Value::Object(fields) if fields.len() == 1 => {
-            if let Some(Value::String(text)) = fields.get("base64") {
-                let decoded = base64::engine::general_purpose::STANDARD.decode(text);
-                return decoded.map(Some).map_err(|error| format!("\"{name}\" is not valid base64: {error}"));
-            }
-        }
-        _ => {}
+fn list_of_headers(list: &str) -> Result<Vec<Header>, String> {
+    if !list.starts_with('[') {
+        return Err("\"headers\" is not a list".to_owned());
     }
-    Err(format!("\"{name}\" must be a string, {{\"base64\": …}} or null"))
+    let mut headers = Vec::new();
+    walk::elements(list, |json| {
+        if headers.len() == MAX_HEADERS {
+            return Err(format!("it has more than {MAX_HEADERS} headers"));
+        }
+        headers.push(header(json)?);
+        Ok(())
+    })?;
+    Ok(headers)
+}
+
+fn header(header: &str) -> Result<Header, String> {
+    let wrong = || "a header must be {\"key\": …, \"value\": …}".to_owned();
+    let (mut key, mut value) = ("null", "null");
+    let walked = walk::fields(header, |name, json| {
+        match name {
+            "key" => key = json,
+            "value" => value = json,
+            _ => return Err(wrong()),
+        }
+        Ok(())
+    });
+    walked.map_err(|_| wrong())?;
+    Ok((bytes("key", key)?.ok_or_else(wrong)?, bytes("value", value)?))
+}
+
+/// Decodes bytes that [`bytes_json`](crate::bytes_json) has written. Any other JSON stands for itself, as it is written.
+fn bytes(name: &str, json: &str) -> Result<Option<Vec<u8>>, String> {
+    if json == "null" {
+        return Ok(None);
+    }
+    let bytes = if json.starts_with('"') {
+        let text = serde_json::from_str(json).map(String::into_bytes);
+        text.map_err(|error| format!("\"{name}\" is not valid text: {error}"))?
+    } else if let Some(text) = base64_text(json) {
+        let decoded = base64::engine::general_purpose::STANDARD.decode(text);
+        decoded.map_err(|error| format!("\"{name}\" is not valid base64: {error}"))?
+    } else {
+        json.into()
+    };
+    Ok(Some(bytes))
+}
+
+/// The text in `{"base64": TEXT}`.
+fn base64_text(json: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Encoded {
+        base64: String,
+    }
+    json.starts_with('{')
+        .then(|| serde_json::from_str::<Encoded>(json).ok())
+        .flatten()
+        .map(|found| found.base64)
 }
 
 #[cfg(test)]
@@ -176,12 +212,21 @@ mod tests {
     }
 
     #[test]
+    fn other_json_is_stored_as_it_is_written() {
+        for json in
+            [r#"{"id": 12345678901234567890123, "a":1.50}"#, "[1, 2]", "7", "false", r#"{"base64": 1}"#]
+        {
+            let record = parse(format!(r#"{{"key": {json}, "value":  {json} }}"#).as_bytes()).unwrap();
+            assert_eq!((record.key, record.value), (Some(json.into()), Some(json.into())));
+        }
+    }
+
+    #[test]
     fn only_the_value_is_required_and_errors_name_the_field() {
         let by_hand = parse(br#" {"value": "v", "headers": [{"key": "h"}]} "#).unwrap();
         assert_eq!((by_hand.value, by_hand.headers), (Some(b"v".to_vec()), vec![(b"h".to_vec(), None)]));
         for (line, named) in [
             ("{\"key\": \"k\"}", "value"),
-            ("{\"value\": {\"id\": 1}}", "value"),
             ("{\"value\": \"v\", \"payload\": \"x\"}", "payload"),
             ("{\"value\": {\"base64\": \"?\"}}", "base64"),
             ("{\"value\": \"v\", \"timestamp\": \"now\"}", "timestamp"),

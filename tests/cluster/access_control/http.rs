@@ -3,6 +3,8 @@
 use super::{PASSWORD, Secured};
 use crate::harness::Certificates;
 use crate::http::Web;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use thalweg_proto::v1;
 
@@ -28,9 +30,23 @@ async fn each_request_has_the_rights_and_the_audit_lines_of_its_caller() {
         ("POST /topics/hidden/records", 403),
         ("POST /topics/missing/records", 403),
         ("PUT /topics/other", 403),
+        ("GET /topics/own", 200),
+        ("GET /topics/hidden", 403),
+        ("DELETE /topics/own", 403),
+        ("GET /groups/hidden", 403),
     ] {
         assert_eq!(web.call(line, &[&bob], "").await.status, status, "{line}");
     }
+    let basic = |pair: &str| format!("authorization: Basic {}", STANDARD.encode(pair));
+    assert_eq!(
+        web.call("POST /topics/own/records", &[&basic(&format!("any:{token}"))], "").await.status,
+        200
+    );
+    let refused = web.call("POST /topics/own/records", &[&basic("bob:wrong")], "").await;
+    assert!(refused.status == 401 && refused.head.contains("www-authenticate: Basic"), "{refused:?}");
+    assert_eq!(web.call(&format!("GET /topics/own/records?access_token={token}"), &[], "").await.status, 403);
+    let large = format!("authorization: Bearer {}", "a".repeat(20_000));
+    assert_eq!(web.call("GET /topics", &[&large], "").await.status, 431);
     let listed = web.call("GET /topics", &[&bob], "").await.json();
     assert_eq!(listed["topics"], json!([{"name": "own", "partitions": 1, "replication_factor": 1}]));
     let log = String::from_utf8(server.dev.log()).unwrap();
@@ -47,7 +63,10 @@ async fn each_request_has_the_rights_and_the_audit_lines_of_its_caller() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cookie_of_a_login_works_only_for_the_console_and_ends_with_it() {
     let web = Web::free();
-    let server = Secured::start(&[("THALWEG_HTTP_LISTEN", &web.0)]);
+    let server = Secured::start(&[
+        ("THALWEG_HTTP_LISTEN", &web.0),
+        ("THALWEG_HTTP_ALLOW_ORIGIN", "https://shop.example"),
+    ]);
     std::fs::write(server.token_file("password"), PASSWORD).unwrap();
     server.admin(&["user", "create", "alice", "--password-file", &server.token_file("password")]);
     let log_in = async |login: serde_json::Value| {
@@ -70,6 +89,8 @@ async fn the_cookie_of_a_login_works_only_for_the_console_and_ends_with_it() {
         (caller(&[&cookie]).await, caller(&[]).await),
         (Ok("user:alice".into()), Err(UNAUTHENTICATED.into()))
     );
+    assert_eq!(caller(&[&cookie, "authorization: Basic cHJveHk6c2VjcmV0"]).await, Ok("user:alice".into()));
+    assert_eq!(caller(&[&cookie, "origin: https://shop.example"]).await, Err(UNAUTHENTICATED.into()));
     assert_eq!(web.call("GET /topics", &[&cookie], "").await.status, 401);
     assert!(
         web.call("DELETE /session", &[&cookie], "").await.header("set-cookie").unwrap().contains("Max-Age=0")

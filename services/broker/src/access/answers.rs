@@ -41,6 +41,7 @@ complete! {
     MetadataResponse,
     ListTopicsResponse,
     ListGroupsResponse,
+    SearchResponse,
 }
 
 impl FilteredAnswer for ClassicReply {
@@ -117,6 +118,7 @@ impl FilteredAnswer for v1::DescribeGroupsResponse {
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         for group in self.groups.iter_mut().filter_map(|result| result.group.as_mut()) {
             group.partitions.retain(|partition| may_describe(access, &partition.topic));
+            group.uncommitted.retain(|partitions| may_describe(access, &partitions.topic));
             for member in &mut group.members {
                 // The broker cannot tell which topics these bytes name.
                 if access.reader().is_some_and(|reader| !reader.is_super_user) {

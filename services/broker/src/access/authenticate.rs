@@ -267,7 +267,7 @@ impl AccessControl {
             }
             return Ok(credential);
         }
-        let token = self.valid_token(presented, hash).await.ok_or_else(|| {
+        let token = self.known_token(presented, hash).await.ok_or_else(|| {
             match self.with_image(AccessImage::restoring) {
                 // Running clients wait for the end of the restore.
                 Some(_) => ApiError::new(ErrorCode::AccessChanged, BEING_RESTORED),
@@ -277,6 +277,9 @@ impl AccessControl {
                 None => refused("the token is not valid: it is unknown, revoked or expired"),
             }
         })?;
+        if token.is_expired(self.now()) {
+            return Err(refused("the token is not valid: it has expired"));
+        }
         let (principal, expires) = (token.principal.clone(), token.expires);
         Ok(Credential { token: Some(token), ..Credential::new(principal, expires) })
     }
@@ -300,13 +303,13 @@ impl AccessControl {
         Ok(credential)
     }
 
-    /// The token of this cluster that a caller presents, if it is valid. A wrong secret takes as long as an
+    /// The token of this cluster that a caller presents, if it exists. A wrong secret takes as long as an
     /// unknown token, so nobody learns which tokens exist.
-    async fn valid_token(&self, presented: &str, hash: SecretHash) -> Option<Arc<Token>> {
+    async fn known_token(&self, presented: &str, hash: SecretHash) -> Option<Arc<Token>> {
         let id = token_id(presented)?;
         let find = || {
             let token = self.with_image(|image| image.token(id).cloned())?;
-            (hash.is(&token.hash) && !token.is_expired(self.now())).then_some(token)
+            hash.is(&token.hash).then_some(token)
         };
         let mut versions = self.metadata.watch();
         if let Some(token) = find() {

@@ -172,6 +172,7 @@ by_name! {
     FetchRequest, false, |self, access| {
         topics(access, Read, self.partitions.iter().map(|partition| &partition.topic))
     };
+    SearchRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
     TailRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
     ListOffsetsRequest, false, |self, access| {
         topics(access, Describe, self.partitions.iter().map(|partition| &partition.topic))

@@ -149,11 +149,12 @@ pub trait PartitionRequest: Clone + Send {
     fn error(result: &Self::Result) -> Option<&v1::Error>;
 }
 
-pub(super) type Answering<R> = BoxFuture<'static, Result<Vec<R>, Failure>>;
+/// The answer of one leader, with a result for each of its partitions.
+pub type Answering<R> = BoxFuture<'static, Result<Vec<R>, Failure>>;
 
 /// Asks each leader for its partitions and repeats this for partitions that moved. Returns the results in the
 /// order of the request.
-pub(super) async fn scatter<W: PartitionRequest>(
+pub async fn scatter<W: PartitionRequest>(
     forwarder: &Arc<Forwarder>,
     wanted: Vec<W>,
     until: Instant,

@@ -1,9 +1,9 @@
 //! Splits the plain records of one request by partition, and merges the answers.
 
 use crate::forward::Forwarder;
-use rand::Rng;
+use crate::produce::records::partition_of;
+use crate::produce::target;
 use std::collections::HashMap;
-use thalweg_core::partitioner::partition_for_key;
 use thalweg_core::{Offset, PartitionId};
 use thalweg_proto::{ApiError, v1};
 
@@ -17,20 +17,12 @@ pub struct Parts {
 }
 
 /// Splits a request for plain records without a partition. All records without a key go to one partition,
-/// which is chosen at random.
+/// which is chosen at random among those with a leader.
 ///
 /// Errors: `UNKNOWN_TOPIC`.
 pub fn split(forwarder: &Forwarder, request: v1::ProduceRequest) -> Result<Parts, ApiError> {
-    let count = forwarder
-        .engine
-        .metadata
-        .partition_count(&request.topic)
-        .ok_or_else(|| forwarder.engine.not_led_here(&request.topic, 0))?;
-    let keyless = PartitionId(rand::rng().random_range(0..count) as i32);
-    Ok(split_by(request, |record| match &record.key {
-        Some(key) => partition_for_key(key, count),
-        None => keyless,
-    }))
+    let target = target(&forwarder.engine, &request.topic)?;
+    Ok(split_by(request, |record| partition_of(record, target)))
 }
 
 fn split_by(mut request: v1::ProduceRequest, choose: impl Fn(&v1::Record) -> PartitionId) -> Parts {

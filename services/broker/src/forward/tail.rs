@@ -12,7 +12,7 @@ use crate::forward::Forwarder;
 use crate::read::fetch::MAX_PARTITIONS;
 use crate::stream::Stopping;
 use bytes::Bytes;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,13 +44,20 @@ pub async fn tail(
     let until = Instant::now() + LEADER_WAIT;
     let until = deadline.map_or(until, |deadline| until.min(deadline));
     let offsets = OffsetBounds { forwarder: &forwarder, request: &request, partitions: &partitions, until };
-    let (starts, ends) = offsets.find().await?;
+    let (mut starts, ends) = offsets.find().await?;
+    if let Some(position) = &request.position {
+        offsets.start_at(position, topic, &mut starts).await?;
+    }
+    let position = request.report_position.then(|| v1::TailPosition {
+        offsets: partitions.iter().copied().zip(starts.iter().copied()).collect(),
+        topic_id: topic.id.0.to_vec().into(),
+    });
 
     let mut open = HashMap::new();
     let mut assigned = Vec::with_capacity(partitions.len());
-    // With `until_end`, name the topic by its id: the end offsets do not apply to another topic with the same
-    // name.
-    let topic_id = if request.until_end { topic.id.0.to_vec().into() } else { Bytes::new() };
+    // End offsets and positions do not apply to another topic with the same name.
+    let is_bound = request.until_end || request.report_position;
+    let topic_id = if is_bound { topic.id.0.to_vec().into() } else { Bytes::new() };
     for ((partition, start), end) in partitions.iter().zip(starts).zip(ends) {
         if request.until_end {
             if start >= end {
@@ -58,9 +65,7 @@ pub async fn tail(
             }
             open.insert(*partition, end);
         }
-        let topic_id = topic_id.clone();
-        assigned
-            .push(v1::FetchStreamPartition { topic_id, ..partition_at(&request.topic, *partition, start) });
+        assigned.push(partition_at(&request.topic, &topic_id, *partition, start));
     }
     let start = v1::FetchStreamStart {
         report_failures: false,
@@ -79,20 +84,24 @@ pub async fn tail(
         skip_notices: SkipNotices::default(),
         followed: (request.partitions.is_empty() && !request.until_end).then_some(topic),
         topic: request.topic,
+        topic_id,
         versions,
         ends: request.until_end.then_some(open),
         records_left: if request.max_records == 0 { u64::MAX } else { request.max_records },
         done: false,
         stopping,
     };
-    Ok(stream::unfold(tail, |mut tail| async move {
+    let first =
+        position.map(|position| Ok(v1::TailResponse { position: Some(position), ..Default::default() }));
+    Ok(stream::iter(first).chain(stream::unfold(tail, |mut tail| async move {
         let message = tail.next().await?;
         Some((message.map_err(Status::from), tail))
-    }))
+    })))
 }
 
-fn partition_at(topic: &str, partition: i32, offset: i64) -> v1::FetchStreamPartition {
-    v1::FetchStreamPartition { topic: topic.to_owned(), partition, offset, ..Default::default() }
+fn partition_at(topic: &str, topic_id: &Bytes, partition: i32, offset: i64) -> v1::FetchStreamPartition {
+    let (topic, topic_id) = (topic.to_owned(), topic_id.clone());
+    v1::FetchStreamPartition { topic, topic_id, partition, offset, ..Default::default() }
 }
 
 /// The current topic, and the partitions of it that the request wants.
@@ -166,6 +175,40 @@ impl OffsetBounds<'_> {
         Ok((starts, ends))
     }
 
+    /// Replaces the `starts` of the partitions that the position names.
+    async fn start_at(
+        &self,
+        position: &v1::TailPosition,
+        topic: KnownTopic,
+        starts: &mut [i64],
+    ) -> Result<(), ApiError> {
+        if !matches!(position.topic_id.len(), 0 | 16) {
+            return Err(ApiError::invalid("position.topic_id", "a topic's id has 16 bytes"));
+        }
+        let first = self.offsets(v1::OffsetSpec::Earliest, 0).await?;
+        if !position.topic_id.is_empty() && *position.topic_id != topic.id.0 {
+            starts.copy_from_slice(&first);
+            return Ok(());
+        }
+        let last = self.offsets(v1::OffsetSpec::Latest, 0).await?;
+        for (partition, offset) in &position.offsets {
+            let Ok(at) = self.partitions.binary_search(partition) else {
+                let message =
+                    format!("partition {partition} has a start offset, and is not among those to read");
+                return Err(ApiError::invalid("position.offsets", message));
+            };
+            if !(0..=last[at]).contains(offset) {
+                return Err(errors::offset_out_of_range(
+                    Offset(*offset),
+                    Offset(first[at]),
+                    Offset(last[at]),
+                ));
+            }
+            starts[at] = *offset;
+        }
+        Ok(())
+    }
+
     async fn offsets(&self, spec: v1::OffsetSpec, isolation_level: i32) -> Result<Vec<i64>, ApiError> {
         let wanted = |partition: &i32| v1::ListOffsetsPartition {
             topic: self.request.topic.clone(),
@@ -191,6 +234,8 @@ impl OffsetBounds<'_> {
 struct Tail {
     forwarder: Arc<Forwarder>,
     topic: String,
+    // Empty if the stream follows the name.
+    topic_id: Bytes,
     relay: Relay,
     skip_notices: SkipNotices,
     // The topic at the last lookup, if the request reads all of its partitions.
@@ -241,7 +286,8 @@ impl Tail {
         let new = now.new_since(self.followed.replace(now));
         // The relay itself restarts the partitions that the previous topic also had.
         let new = new.filter(|partition| !self.relay.has(&self.topic, *partition));
-        let new: Vec<_> = new.map(|partition| partition_at(&self.topic, partition, 0)).collect();
+        let new: Vec<_> =
+            new.map(|partition| partition_at(&self.topic, &self.topic_id, partition, 0)).collect();
         if !new.is_empty() {
             self.relay.assign(new);
         }
@@ -263,6 +309,12 @@ impl Tail {
         records.truncate(usize::try_from(self.records_left).unwrap_or(usize::MAX));
         self.records_left -= records.len() as u64;
         let (high_watermark, skipped) = (data.high_watermark, data.skipped);
-        (!records.is_empty()).then_some(v1::TailResponse { partition, records, high_watermark, skipped })
+        (!records.is_empty()).then_some(v1::TailResponse {
+            partition,
+            records,
+            high_watermark,
+            skipped,
+            position: None,
+        })
     }
 }

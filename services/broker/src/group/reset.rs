@@ -33,7 +33,18 @@ pub async fn reset(
         ApiError::invalid("to", "name a position, an offset, or the number of records to shift by")
     })?;
     check_target(to)?;
-    let topics = check::topics(groups, &caller.access, request.topics, "topics")?;
+    let topics = match to {
+        To::Offsets(_) if !request.topics.is_empty() => {
+            return Err(ApiError::invalid("topics", "the offsets name their partitions; leave this empty"));
+        }
+        To::Offsets(new) => Vec::from_iter(new.offsets.iter().map(|one| v1::TopicPartitions {
+            topic: one.topic.clone(),
+            partitions: vec![one.partition],
+            ..Default::default()
+        })),
+        _ => request.topics,
+    };
+    let topics = check::topics(groups, &caller.access, topics, "topics")?;
     for topic in &topics {
         caller.access.check(Operation::Read, Resource::topic(&topic.topic))?;
     }
@@ -74,7 +85,12 @@ pub async fn reset(
 fn check_target(to: &To) -> Result<(), ApiError> {
     match to {
         To::Offset(offset) if *offset < 0 => Err(ApiError::invalid("offset", "an offset must be 0 or more")),
-        To::Position(position) if v1::OffsetSpec::try_from(position.spec).is_err() => {
+        To::Offsets(new) if new.offsets.is_empty() || new.offsets.iter().any(|one| one.offset < 0) => {
+            Err(ApiError::invalid("offsets", "name at least one offset, and none below 0"))
+        }
+        To::Position(position)
+            if matches!(v1::OffsetSpec::try_from(position.spec), Err(_) | Ok(v1::OffsetSpec::NextRecord)) =>
+        {
             Err(ApiError::invalid("position.spec", format!("{} is not a valid offset spec", position.spec)))
         }
         _ => Ok(()),
@@ -159,6 +175,11 @@ async fn targets(
             _ => last.clone(),
         },
         To::Offset(offset) => vec![Ok(*offset); wanted.len()],
+        To::Offsets(new) => {
+            let by_key = new.offsets.iter().map(|one| ((one.topic.clone(), one.partition), Ok(one.offset)));
+            // `wanted` has the same keys, in the same order.
+            BTreeMap::from_iter(by_key).into_values().collect()
+        }
         To::ShiftBy(by) => {
             let shifted = |key: &Key| match before.get(key) {
                 // Stay at 0 or above: -1 would mean that there is no offset.

@@ -62,11 +62,13 @@ pub fn init_producer(request: &v1::InitProducerRequest) -> Warnings {
 }
 
 pub fn list_offsets(request: &v1::ListOffsetsRequest) -> Warnings {
-    ignored([(
-        request.partitions.iter().any(has_unused_time),
-        "timestamp_ms",
-        "without OFFSET_SPEC_TIMESTAMP",
-    )])
+    let has_unused_offset = |wanted: &v1::ListOffsetsPartition| {
+        wanted.from_offset != 0 && wanted.spec() != v1::OffsetSpec::NextRecord
+    };
+    ignored([
+        (request.partitions.iter().any(has_unused_time), "timestamp_ms", "without OFFSET_SPEC_TIMESTAMP"),
+        (request.partitions.iter().any(has_unused_offset), "from_offset", "without OFFSET_SPEC_NEXT_RECORD"),
+    ])
 }
 
 fn has_unused_time(position: &v1::ListOffsetsPartition) -> bool {

@@ -69,6 +69,8 @@ pub fn web(parts: &Parts, cluster_id: &ClusterId) -> Result<GrpcServer, BuildErr
     let named = config.http.iter().flat_map(|http| &http.hosts).map(String::as_str);
     let front = Front::new(Settings {
         hosts: named.chain(advertised).chain(any).map(str::to_owned).collect(),
+        origins: config.http.iter().flat_map(|http| &http.origins).cloned().collect(),
+        path_prefix: config.http.iter().map(|http| http.path_prefix.as_str()).collect(),
         cluster_id: cluster_id.to_string(),
         max_body_bytes: config.limits.max_request_bytes.min(MAX_HTTP_BODY),
     });

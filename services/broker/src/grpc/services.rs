@@ -162,6 +162,7 @@ service!(impl ProducerService {
 service!(impl ConsumerService {
     unary {
         fetch(v1::FetchRequest) -> v1::FetchResponse;
+        search(v1::SearchRequest) -> v1::SearchResponse;
         list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse, ignored::list_offsets;
     }
 

@@ -26,6 +26,7 @@ use crate::forward::Forwarder;
 use crate::group::{Groups, classic, options};
 use crate::local::Local;
 use crate::produce::Writes;
+use crate::search::Searches;
 use crate::transaction::Transactions;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ pub struct Operations {
     cluster: cluster::Cluster,
     groups: Arc<Groups>,
     records: records::Records,
+    searches: Searches,
     transactions: transactions::TransactionCalls,
     users: users::Users,
 }
@@ -88,6 +90,7 @@ impl Operations {
             admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
             cluster: cluster::Cluster(Arc::clone(forwarder)),
             records: records::Records(Arc::clone(forwarder)),
+            searches: Searches::new(Arc::clone(forwarder)),
             transactions: transactions::TransactionCalls {
                 transactions: Arc::clone(transactions),
                 forwarder: Arc::clone(forwarder),

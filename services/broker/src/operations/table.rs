@@ -8,6 +8,7 @@ use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use crate::group::{in_transaction, list, member, poll, reset};
+use crate::search::Searches;
 use thalweg_proto::{ApiError, v1};
 
 /// Defines a method of [`Operations`] for each line: its name, its request and answer, the part that it works
@@ -75,6 +76,7 @@ operations! {
     init_producer(InitProducerRequest) -> InitProducerResponse, records: Records::init_producer;
 
     fetch(FetchRequest) -> FetchResponse, records: Records::fetch;
+    search(SearchRequest) -> SearchResponse, searches: Searches::search;
     list_offsets(ListOffsetsRequest) -> ListOffsetsResponse, records: Records::list_offsets;
 
     add_offsets(AddOffsetsRequest) -> AddOffsetsResponse, groups: in_transaction::add;

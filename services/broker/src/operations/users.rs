@@ -406,6 +406,7 @@ impl Users {
             principal: principal.to_string(),
             roles: roles.map(str::to_owned).collect(),
             is_super_user: self.access.is_super_user(principal),
+            expires_in_ms: access.expires_in().and_then(|left| left.as_millis().try_into().ok()),
         })
     }
 

@@ -21,12 +21,15 @@ use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
 use fence::Writer;
 use opentelemetry::trace::SpanContext;
 use rand::Rng;
+use rand::seq::IteratorRandom;
 use records::{Encoded, Target};
 use request::{Acks, ProduceOptions};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::controllers::MetadataStore;
+use thalweg_core::BrokerId;
 use thalweg_core::{ErrorCode, Moment, Offset, PartitionId, Timestamp};
+use thalweg_partition::Engine;
 use thalweg_partition::append::{BatchToAppend, Progress, SequenceRules, Write, append_batch};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::topic_settings::TopicSettings;
@@ -151,7 +154,7 @@ impl Appender {
     ) -> Result<AppendedRequest, ApiError> {
         let target = match partition {
             Some(partition) => Target::Partition(PartitionId(partition)),
-            None => target(writes, topic.name)?,
+            None => target(&writes.engine, topic.name)?,
         };
         // Every partition has the topic's codec in its settings. A partition that this broker does not lead
         // is refused further down.
@@ -251,10 +254,20 @@ fn is_unconfirmed(writes: &Writes, transaction: &Transaction) -> bool {
     writes.access.is_on() && !writes.transactions.producers.is_confirmed(transaction)
 }
 
-fn target(writes: &Writes, topic: &str) -> Result<Target, ApiError> {
-    let count =
-        writes.engine.metadata.partition_count(topic).ok_or_else(|| writes.engine.not_led_here(topic, 0))?;
-    Ok(Target::ByKey { count, keyless: PartitionId(rand::rng().random_range(0..count) as i32) })
+/// Where records go that name no partition. Those without a key go to a random partition that has a leader, if any has.
+///
+/// Errors: `UNKNOWN_TOPIC`.
+pub fn target(engine: &Engine, topic: &str) -> Result<Target, ApiError> {
+    let image = engine.metadata.image();
+    let found = image.topic(topic).filter(|found| !found.partitions.is_empty());
+    let found = found.ok_or_else(|| engine.not_led_here(topic, 0))?;
+    let count = found.partitions.len() as u32;
+    let random = PartitionId(rand::rng().random_range(0..count) as i32);
+    if found.partition(random).is_some_and(|partition| partition.leader != BrokerId::NONE) {
+        return Ok(Target::ByKey { count, keyless: random });
+    }
+    let led = found.partitions().filter(|(_, partition)| partition.leader != BrokerId::NONE);
+    Ok(Target::ByKey { count, keyless: led.choose(&mut rand::rng()).map_or(random, |(index, _)| index) })
 }
 
 /// The bytes of all keys, values and headers, or of the encoded batch.
@@ -268,9 +281,7 @@ fn payload_bytes(request: &v1::ProduceRequest) -> usize {
                 let headers = record.headers.iter();
                 record.key.as_ref().map_or(0, bytes::Bytes::len)
                     + record.value.as_ref().map_or(0, bytes::Bytes::len)
-                    + headers
-                        .map(|h| h.key.len() + h.value.as_ref().map_or(0, bytes::Bytes::len))
-                        .sum::<usize>()
+                    + headers.map(v1::Header::payload_bytes).sum::<usize>()
             })
             .sum(),
         None => 0,

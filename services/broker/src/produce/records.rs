@@ -61,7 +61,7 @@ pub fn check(records: &[v1::Record]) -> Result<(), ApiError> {
             return Err(ApiError::new(ErrorCode::InvalidTimestamp, "a timestamp cannot be negative")
                 .with_field(format!("records[{index}].timestamp_ms")));
         }
-        if record.headers.iter().any(|header| header.key.len() > MAX_HEADER_KEY_BYTES) {
+        if record.headers.iter().any(|header| header.stored_key().len() > MAX_HEADER_KEY_BYTES) {
             return Err(ApiError::invalid(
                 format!("records[{index}].headers"),
                 format!("a header's key has at most {MAX_HEADER_KEY_BYTES} bytes"),
@@ -126,7 +126,8 @@ pub fn encode(
     Encoded { groups, places }
 }
 
-fn partition_of(record: &v1::Record, target: Target) -> PartitionId {
+/// The partition of a record.
+pub fn partition_of(record: &v1::Record, target: Target) -> PartitionId {
     match (target, &record.key) {
         (Target::Partition(partition), _) => partition,
         (Target::ByKey { count, .. }, Some(key)) => partition_for_key(key, count),
@@ -140,6 +141,6 @@ fn headers_of<'a>(record: &'a v1::Record, out: &mut Vec<Header<'a>>) {
         record
             .headers
             .iter()
-            .map(|header| Header { key: header.key.as_bytes(), value: header.value.as_deref() }),
+            .map(|header| Header { key: header.stored_key(), value: header.value.as_deref() }),
     );
 }

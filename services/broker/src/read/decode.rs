@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_core::Offset;
-use thalweg_core::batch::{BatchError, BatchIter, HeadersView, RecordView, TimestampType};
+use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, HeadersView, RecordView, TimestampType};
 use thalweg_core::compression::Compression;
 use thalweg_proto::v1;
 
@@ -53,7 +53,6 @@ pub fn decode(data: &Bytes, wanted: RecordSelection, scratch: &mut Vec<u8>) -> R
         // Control batches are for brokers. Readers skip them.
         if !header.attributes.is_control() {
             let plain = header.attributes.compression()? == Compression::None;
-            let kind = timestamp_type(header.attributes.timestamp_type());
             let whole = batch.walk_with_permit(scratch, wanted.max_inflated_bytes, |records| {
                 for record in records {
                     let record = record?;
@@ -66,7 +65,11 @@ pub fn decode(data: &Bytes, wanted: RecordSelection, scratch: &mut Vec<u8>) -> R
                     if full || wanted.until.is_some_and(|until| record.offset >= until) {
                         return Ok(false);
                     }
-                    let record = to_proto(&record, data, plain, kind);
+                    let record = to_proto(&record, &header, |part| match plain {
+                        // Uncompressed data is shared with `data` and not copied.
+                        true => data.slice_ref(part),
+                        false => Bytes::copy_from_slice(part),
+                    });
                     out.bytes += weight(&record);
                     out.records.push(record);
                 }
@@ -96,31 +99,27 @@ pub fn weight(record: &v1::Record) -> usize {
     RECORD_OVERHEAD
         + record.key.as_ref().map_or(0, Bytes::len)
         + record.value.as_ref().map_or(0, Bytes::len)
-        + headers
-            .map(|header| HEADER_OVERHEAD + header.key.len() + header.value.as_ref().map_or(0, Bytes::len))
-            .sum::<usize>()
+        + headers.map(|header| HEADER_OVERHEAD + header.payload_bytes()).sum::<usize>()
 }
 
-fn to_proto(record: &RecordView<'_>, data: &Bytes, plain: bool, kind: v1::TimestampType) -> v1::Record {
-    // Uncompressed data is shared with `data` and not copied.
-    let bytes = |part: &[u8]| if plain { data.slice_ref(part) } else { Bytes::copy_from_slice(part) };
+/// Converts a record of the batch with this header. `bytes` copies or shares its parts.
+pub fn to_proto(
+    record: &RecordView<'_>,
+    batch: &BatchHeader,
+    bytes: impl Fn(&[u8]) -> Bytes + Copy,
+) -> v1::Record {
     v1::Record {
         key: record.key.map(bytes),
         value: record.value.map(bytes),
         headers: headers(record.headers, bytes),
         timestamp_ms: Some(record.timestamp.as_millis()),
         offset: record.offset.get(),
-        timestamp_type: kind as i32,
+        timestamp_type: timestamp_type(batch.attributes.timestamp_type()) as i32,
     }
 }
 
 fn headers(view: HeadersView<'_>, bytes: impl Fn(&[u8]) -> Bytes) -> Vec<v1::Header> {
-    view.iter()
-        .map(|header| v1::Header {
-            key: String::from_utf8_lossy(header.key).into_owned(),
-            value: header.value.map(&bytes),
-        })
-        .collect()
+    view.iter().map(|header| v1::Header::new(header.key, header.value.map(&bytes))).collect()
 }
 
 fn timestamp_type(kind: TimestampType) -> v1::TimestampType {

@@ -3,17 +3,25 @@
 use super::{SETTLE_TIMEOUT, check_routing, read_bound};
 use crate::local::Local;
 use std::sync::Arc;
+use thalweg_core::batch::BatchIter;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::errors;
-use thalweg_partition::read::wait_until_settled;
+use thalweg_partition::read::{ReadLimits, read_batches, wait_until_settled};
+use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use tokio::time::Instant;
 
 /// The most partitions in one request.
 pub const MAX_PARTITIONS: usize = 10_000;
+/// The most partitions in one request whose next record is looked up.
+const MAX_NEXT_RECORDS: usize = 100;
+/// How much such a lookup reads at once.
+const NEXT_RECORD_READ: ReadLimits = ReadLimits { max_bytes: 64 << 10, whole_first: true };
+/// How often it reads on behind batches from which compaction has removed all records.
+const MAX_EMPTY_READS: usize = 4;
 
 /// Serves ListOffsets. Lookups by timestamp read files, so they run on a blocking thread.
 pub async fn list_offsets(
@@ -24,9 +32,15 @@ pub async fn list_offsets(
     check_routing(request.routing)?;
     let bound = read_bound(request.isolation_level)?;
     let is_single = request.partitions.len() == 1;
-    let reads_files = request.partitions.iter().any(|wanted| {
-        wanted.spec == v1::OffsetSpec::Timestamp as i32 || wanted.spec == v1::OffsetSpec::MaxTimestamp as i32
-    });
+    let count =
+        |spec: v1::OffsetSpec| request.partitions.iter().filter(|wanted| wanted.spec() == spec).count();
+    if count(v1::OffsetSpec::NextRecord) > MAX_NEXT_RECORDS {
+        let message = format!("ask for the next record of at most {MAX_NEXT_RECORDS} partitions");
+        return Err(ApiError::invalid("partitions", message));
+    }
+    let reads_files = [v1::OffsetSpec::Timestamp, v1::OffsetSpec::MaxTimestamp, v1::OffsetSpec::NextRecord]
+        .into_iter()
+        .any(|spec| count(spec) > 0);
     settle(&local, &request.partitions).await;
     let look = move || {
         let results = request.partitions.into_iter().map(|wanted| match offset_of(&local, &wanted, bound) {
@@ -86,6 +100,10 @@ fn offset_of(
         v1::OffsetSpec::MaxTimestamp => {
             log.max_timestamp_offset().map_err(|error| errors::of_read(&error, end))?
         }
+        v1::OffsetSpec::NextRecord => {
+            let from = Offset(wanted.from_offset).max(log.log_start_offset());
+            next_record(&partition, from, end, bound)?.map(|offset| (offset, Timestamp::NONE))
+        }
     };
     let by_time = matches!(spec, v1::OffsetSpec::Timestamp | v1::OffsetSpec::MaxTimestamp);
     // The log searches all of its records, but a caller may only see committed ones.
@@ -108,6 +126,25 @@ fn offset_of(
         log_start_offset: Some(log.log_start_offset().get()),
         log_bytes: i64::try_from(log.size_bytes()).ok(),
     })
+}
+
+/// The first offset from `from` on, and before `end`, that may have a record for a reader with this bound.
+fn next_record(
+    partition: &Partition,
+    mut from: Offset,
+    end: Offset,
+    bound: ReadBound,
+) -> Result<Option<Offset>, ApiError> {
+    for _ in 0..MAX_EMPTY_READS {
+        let read = if from < end { read_batches(partition, from, bound, NEXT_RECORD_READ)? } else { None };
+        let Some(read) = read else { return Ok(None) };
+        let mut headers = BatchIter::new(&read.data).flatten().map(|batch| batch.header);
+        match headers.find(|header| header.record_count > 0) {
+            Some(first) => return Ok(Some(first.base_offset.max(from))),
+            None => from = read.next_offset,
+        }
+    }
+    Ok((from < end).then_some(from))
 }
 
 /// Serves DeleteRecords. Returns once the new log start offset is durable.

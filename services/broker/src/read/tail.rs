@@ -230,6 +230,6 @@ impl Tail {
         };
         self.left = self.left.saturating_sub(records.len() as u64);
         let high_watermark = chunk.high_watermark.get();
-        Ok(v1::TailResponse { partition: index, records, high_watermark, skipped: None })
+        Ok(v1::TailResponse { partition: index, records, high_watermark, ..Default::default() })
     }
 }

@@ -16,7 +16,7 @@ async fn plain_records_are_read_back_unchanged_with_every_codec() {
     for codec in 0..=5 {
         let mut record = record(Some("k"), "");
         record.value = Some(value.clone().into());
-        record.headers = vec![v1::Header { key: "h".into(), value: None }];
+        record.headers = vec![v1::Header::new(b"h", None)];
         record.timestamp_ms = Some(now().as_millis() - 5);
         let mut request = produce_records("t", Some(0), vec![record; 3]);
         request.compression = codec;

@@ -120,7 +120,7 @@ async fn each_illegal_produce_names_its_field() {
             "records",
         ),
         (
-            records(&|r| r.headers = vec![v1::Header { key: "h".repeat(40_000), value: None }]),
+            records(&|r| r.headers = vec![v1::Header::new(&[b'h'; 40_000], None)]),
             ErrorCode::InvalidRequest,
             "records[0].headers",
         ),

@@ -21,6 +21,10 @@ impl ConsumerService for Silent {
         unsupported()
     }
 
+    async fn search(&self, _: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
+        unsupported()
+    }
+
     async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         unsupported()
     }

@@ -4,7 +4,7 @@ use super::snapshot::{Extent, LagSnapshot};
 use crate::config::CoordinatorIntervals;
 use crate::leaders::{ChannelUse, Leader, Leaders};
 use futures_util::{StreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -49,6 +49,15 @@ impl Lag {
     /// The last measured lag of all groups.
     pub fn snapshot(&self) -> Arc<LagSnapshot> {
         Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// All partitions of the topics to which these partitions belong, in order.
+    pub(super) fn whole_topics<'a>(
+        &self,
+        some: impl Iterator<Item = &'a TopicPartition>,
+    ) -> Vec<TopicPartition> {
+        let topics = BTreeSet::from_iter(some.map(|at| &at.topic));
+        topics.into_iter().flat_map(|topic| self.leaders.partitions_of(topic)).collect()
     }
 
     /// Start and end offsets of partitions, no older than `since`. Omits partitions whose leader does not

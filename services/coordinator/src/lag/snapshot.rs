@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::group::GroupId;
-use thalweg_core::{Offset, Timestamp, TopicPartition};
+use thalweg_core::group::{GroupId, total_lag};
+use thalweg_core::{Offset, Timestamp, TopicName, TopicPartition};
 
 /// How long a lag stays valid if it cannot be measured again. Longer than an election of a new partition
 /// leader, and short enough that nobody acts on an outdated value.
@@ -19,6 +19,8 @@ pub struct LagSnapshot {
     pub groups: Vec<GroupSize>,
     /// The lag of each partition, ordered by group, topic and partition.
     pub partitions: Vec<PartitionLag>,
+    /// The partitions that are not known to be empty, of all topics in `partitions`, in order.
+    pub with_records: Vec<TopicPartition>,
 }
 
 /// The size of one group.
@@ -77,6 +79,23 @@ impl LagSnapshot {
         let from = self.partitions.partition_point(|one| one.group < *group);
         let to = self.partitions.partition_point(|one| one.group <= *group);
         &self.partitions[from..to]
+    }
+
+    /// The lag in each topic, for the `partitions` of one group. A sum that lacks a partition whose leader does not
+    /// answer would be too small, and an autoscaler could remove members because of it.
+    pub(crate) fn by_topic<'a>(
+        &self,
+        partitions: &'a [PartitionLag],
+        now: Duration,
+    ) -> Vec<(&'a TopicName, Option<i64>)> {
+        let of_topic = |partitions: &'a [PartitionLag]| {
+            let topic = &partitions[0].at.topic;
+            let all = &self.with_records[self.with_records.partition_point(|at| at.topic < *topic)..];
+            let all = &all[..all.partition_point(|at| at.topic == *topic)];
+            let committed = partitions.iter().filter(|one| all.binary_search(&one.at).is_ok()).count();
+            (topic, total_lag(partitions.iter().map(|one| one.lag(now)), committed < all.len()))
+        };
+        partitions.chunk_by(|one, other| one.at.topic == other.at.topic).map(of_topic).collect()
     }
 
     /// Calculates the lag from the leaders' answers. For partitions without an answer, keeps the lag of

@@ -165,6 +165,7 @@ fn describe(id: &GroupId, group: &Group, topics: &dyn ImageTopics) -> v1::GroupD
             .collect(),
         partitions: partitions(group, topics),
         protocol_type: String::new(),
+        uncommitted: Vec::new(),
     }
 }
 

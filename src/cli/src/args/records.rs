@@ -214,6 +214,10 @@ pub struct ConsumeArgs {
         default_value = "read_uncommitted"
     )]
     pub isolation: IsolationArg,
+    /// Print only the records that match: TEXT, key=TEXT, header.NAME:TEXT or value.FIELD>NUMBER, with " AND " between
+    /// conditions. With --group, the other records are committed too
+    #[arg(long, env = "THALWEG_FILTER", value_name = "FILTER", allow_hyphen_values = true)]
+    pub filter: Option<thalweg_filter::Filter>,
     /// Output format of each record, for example '%t/%p@%o %k: %s\n'. The format codes are listed below
     #[arg(short, long, env = "THALWEG_FORMAT", value_name = "FORMAT", value_parser = crate::format::Format::parse)]
     pub format: Option<crate::format::Format>,

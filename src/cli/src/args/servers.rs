@@ -6,6 +6,7 @@ use super::admin::BrokerCommand;
 use super::cleaner::CleanerArgs;
 use super::connection_limits::ConnectionLimitArgs;
 use super::group_config::GroupConfigArgs;
+use super::http::HttpArgs;
 use super::tls::TlsMode;
 use super::transaction_config::TransactionConfigArgs;
 use crate::global::OutputFormat;
@@ -103,10 +104,9 @@ pub struct DevArgs {
     /// Address of the web console and the HTTP API [default: 127.0.0.1:9790, or a free port if that is in use]
     #[arg(long, env = "THALWEG_HTTP_LISTEN", value_name = "HOST:PORT")]
     pub http_listen: Option<HostPort>,
-    /// Host name by which clients may reach --http-listen, besides IP addresses and localhost. Can be repeated. * allows
-    /// all names. With --access-control required, all names are allowed
-    #[arg(long = "http-host", env = "THALWEG_HTTP_HOST", value_name = "NAME", value_delimiter = ',')]
-    pub http_hosts: Vec<String>,
+    /// Who may use --http-listen, and under which path
+    #[command(flatten)]
+    pub http: HttpArgs,
     /// Number of brokers. New topics get one replica per broker by default, but at most 3. Brokers can be
     /// added at a later start, but not removed [default: as many as the data folder has, or 1]
     #[arg(long, env = "THALWEG_DEV_BROKERS", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=MAX_DEV_NODES))]
@@ -331,10 +331,9 @@ pub struct BrokerArgs {
     /// Address to listen on for the web console and the HTTP API. Port 0 selects a free port [default: no such port]
     #[arg(long, env = "THALWEG_HTTP_LISTEN", value_name = "HOST:PORT")]
     pub http_listen: Option<HostPort>,
-    /// Host name by which clients may reach --http-listen, besides IP addresses and localhost. Can be repeated. * allows
-    /// all names. With --access-control required, all names are allowed
-    #[arg(long = "http-host", env = "THALWEG_HTTP_HOST", value_name = "NAME", value_delimiter = ',')]
-    pub http_hosts: Vec<String>,
+    /// Who may use --http-listen, and under which path
+    #[command(flatten)]
+    pub http: HttpArgs,
     /// Addresses of the controllers. One reachable controller is enough
     #[arg(
         long,

@@ -64,7 +64,7 @@ pub async fn token(global: &Global, args: TokenArgs) -> Result<(), CliError> {
         }
         TokenCommand::WhoAmI => {
             let caller = admin.describe_caller().await.map_err(failed)?;
-            let proto::DescribeCallerResponse { principal, roles, is_super_user } = caller;
+            let proto::DescribeCallerResponse { principal, roles, is_super_user, .. } = caller;
             match global.output {
                 OutputFormat::Text if principal.is_empty() => {
                     print_line("the cluster does not know you: it needs no credential")

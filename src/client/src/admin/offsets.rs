@@ -253,6 +253,7 @@ async fn list_offset(
             timestamp_ms,
             min_leader_epoch,
             topic_id: topic_id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default(),
+            from_offset: 0,
         }],
         isolation_level: proto::IsolationLevel::from(isolation).into(),
         routing: proto::Routing::AnyBroker.into(),

@@ -10,9 +10,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_core::{PartitionId, TopicId, TopicName};
 
-/// How many partitions are tried to find a sticky one that has a leader.
-const STICKY_TRIES: u32 = 4;
-
 /// The queues of one topic.
 #[derive(Debug)]
 pub(crate) struct TopicQueues {
@@ -61,6 +58,11 @@ impl Topics {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let all = self.all.load_full();
         let known = all.get(&metadata.name);
+        for (queue, partition) in
+            known.iter().flat_map(|known| known.queues.iter().zip(&*metadata.partitions))
+        {
+            queue.set_leaderless(partition.leader_id.get() < 0);
+        }
         if known
             .is_some_and(|known| known.queues.len() >= metadata.partitions.len() && known.id == metadata.id)
         {
@@ -156,24 +158,27 @@ impl TopicQueues {
 
     /// Chooses another random partition for records without a key.
     pub(crate) fn move_sticky(&self, from: u32) -> PartitionId {
-        let count = self.count();
-        let mut next = from;
-        if count > 1 {
-            let mut rng = rand::rng();
-            for _ in 0..STICKY_TRIES {
-                next = (from + rng.random_range(1..count)) % count;
-                if !self.queues[next as usize].is_leaderless() {
-                    break;
-                }
-            }
-        }
+        let step = if self.count() > 1 { rand::rng().random_range(1..self.count()) } else { 0 };
+        let next = self.next_with_leader(from + step);
         self.sticky.store(next, Ordering::Relaxed);
         PartitionId(next.cast_signed())
     }
 
     /// The next partition in round-robin order.
     pub(crate) fn next_round_robin(&self) -> PartitionId {
-        PartitionId((self.round_robin.fetch_add(1, Ordering::Relaxed) % self.count().max(1)).cast_signed())
+        let turn = self.round_robin.fetch_add(1, Ordering::Relaxed) % self.count().max(1);
+        let next = self.next_with_leader(turn);
+        if next != turn {
+            self.round_robin.store(next + 1, Ordering::Relaxed);
+        }
+        PartitionId(next.cast_signed())
+    }
+
+    /// The first partition from this one on that has a leader, or this one if none has.
+    fn next_with_leader(&self, from: u32) -> u32 {
+        let mut in_turn = (from..from + self.count()).map(|index| index % self.count());
+        let found = in_turn.find(|index| !self.queues[*index as usize].is_leaderless());
+        found.unwrap_or(from % self.count().max(1))
     }
 }
 
@@ -247,5 +252,20 @@ mod tests {
         topics.update(&metadata(3));
         let turns = topics.with("t", |topic| [(); 4].map(|()| topic.unwrap().next_round_robin().get()));
         assert_eq!(turns, [0, 1, 2, 0]);
+    }
+
+    #[test]
+    fn the_only_partition_with_a_leader_gets_all_records_without_a_key() {
+        let topics = Topics::default();
+        topics.update(&metadata(50));
+        topics.with("t", |topic| {
+            let topic = topic.unwrap();
+            topic.queues.iter().for_each(|queue| queue.set_leaderless(queue.partition.get() != 7));
+            for from in 0..50 {
+                assert_eq!([topic.move_sticky(from), topic.next_round_robin()], [PartitionId(7); 2]);
+            }
+        });
+        topics.update(&metadata(50));
+        assert_eq!(topics.with("t", |topic| topic.unwrap().next_round_robin()), PartitionId(8));
     }
 }

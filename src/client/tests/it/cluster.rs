@@ -365,6 +365,10 @@ impl ConsumerService for Broker {
         Ok(Response::new(FetchResponse { partitions: vec![data] }))
     }
 
+    async fn search(&self, _: Request<SearchRequest>) -> Result<Response<SearchResponse>, Status> {
+        Err(Status::unimplemented("the client does not search"))
+    }
+
     async fn tail(&self, _: Request<TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         Err(Status::unimplemented("the client streams"))
     }

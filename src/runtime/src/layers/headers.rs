@@ -69,7 +69,8 @@ where
             return Either::Right(self.inner.call(request));
         }
         self.limit.metrics.refusals().refused(Limit::Headers, self.limit.address);
-        let message = format!("the headers have {size} bytes, and this server accepts {max}");
+        let message =
+            format!("the headers have {size} bytes, and this server accepts {max} (--max-header-size)");
         Either::Left(ready(Ok(status_response(Status::resource_exhausted(message)))))
     }
 }

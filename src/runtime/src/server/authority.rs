@@ -1,7 +1,7 @@
 //! Accepts calls with any `:authority`.
 //!
 //! A gRPC client whose target lists several addresses sends the whole list as the authority. The HTTP/2 library
-//! resets such a call, and has no setting for it. No server of Thalweg uses the authority, so it is overwritten
+//! resets such a call, and has no setting for it. No gRPC port of Thalweg uses the authority, so it is overwritten
 //! before the library reads it.
 //!
 //! The new value is as long as the encoded one. So its entry in the library's table of headers is not larger

@@ -27,11 +27,11 @@ static KAFKA_CLIENTS: LogLimit = LogLimit::new();
 
 /// Waits for the preface, which readers of the result get again. Returns `Ok(None)` if the peer closes the
 /// connection without sending anything, as port probes do. Fails if the peer sends something else, unless that is
-/// HTTP/1 and `allows_http1`.
+/// HTTP/1 and the port `is_web`. Such a port needs the true `:authority`.
 pub(super) async fn read_preface(
     mut io: BoxedIo,
     remote: Option<SocketAddr>,
-    allows_http1: bool,
+    is_web: bool,
 ) -> io::Result<Option<(Unread, Version)>> {
     let mut seen = [0; PREFACE.len()];
     let mut len = 0;
@@ -44,7 +44,7 @@ pub(super) async fn read_preface(
         if seen[..len] != PREFACE[..len] {
             // A request in HTTP/1 begins with its method.
             if seen[0].is_ascii_uppercase() {
-                if allows_http1 {
+                if is_web {
                     return Ok(Some((
                         Unread::new(Bytes::copy_from_slice(&seen[..len]), io),
                         Version::HTTP_11,
@@ -63,7 +63,8 @@ pub(super) async fn read_preface(
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer does not speak HTTP/2"));
         }
     }
-    Ok(Some((Unread::new(Bytes::from_static(PREFACE), Box::new(AnyAuthority::new(io))), Version::HTTP_2)))
+    let io = if is_web { io } else { Box::new(AnyAuthority::new(io)) };
+    Ok(Some((Unread::new(Bytes::from_static(PREFACE), io), Version::HTTP_2)))
 }
 
 #[cfg(test)]

@@ -338,11 +338,13 @@ class DescribeCallerRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class DescribeCallerResponse(_message.Message):
-    __slots__ = ("principal", "roles", "is_super_user")
+    __slots__ = ("principal", "roles", "is_super_user", "expires_in_ms")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     ROLES_FIELD_NUMBER: _ClassVar[int]
     IS_SUPER_USER_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
     principal: str
     roles: _containers.RepeatedScalarFieldContainer[str]
     is_super_user: bool
-    def __init__(self, principal: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., is_super_user: bool = ...) -> None: ...
+    expires_in_ms: int
+    def __init__(self, principal: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., is_super_user: bool = ..., expires_in_ms: _Optional[int] = ...) -> None: ...

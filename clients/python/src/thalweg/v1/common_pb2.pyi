@@ -226,12 +226,14 @@ class OffsetRange(_message.Message):
     def __init__(self, requested: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., parted_at: _Optional[int] = ...) -> None: ...
 
 class Header(_message.Message):
-    __slots__ = ("key", "value")
+    __slots__ = ("key", "value", "raw_key")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    RAW_KEY_FIELD_NUMBER: _ClassVar[int]
     key: str
     value: bytes
-    def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    raw_key: bytes
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., raw_key: _Optional[bytes] = ...) -> None: ...
 
 class Record(_message.Message):
     __slots__ = ("key", "value", "headers", "timestamp_ms", "offset", "timestamp_type")

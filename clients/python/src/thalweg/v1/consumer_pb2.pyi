@@ -28,6 +28,14 @@ class OffsetSpec(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     OFFSET_SPEC_EARLIEST: _ClassVar[OffsetSpec]
     OFFSET_SPEC_TIMESTAMP: _ClassVar[OffsetSpec]
     OFFSET_SPEC_MAX_TIMESTAMP: _ClassVar[OffsetSpec]
+    OFFSET_SPEC_NEXT_RECORD: _ClassVar[OffsetSpec]
+
+class RecordOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    RECORD_OUTCOME_UNSPECIFIED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_COMMITTED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_ABORTED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_PENDING: _ClassVar[RecordOutcome]
 RECORD_FORMAT_UNSPECIFIED: RecordFormat
 RECORD_FORMAT_RECORDS: RecordFormat
 RECORD_FORMAT_BATCHES: RecordFormat
@@ -41,6 +49,11 @@ OFFSET_SPEC_LATEST: OffsetSpec
 OFFSET_SPEC_EARLIEST: OffsetSpec
 OFFSET_SPEC_TIMESTAMP: OffsetSpec
 OFFSET_SPEC_MAX_TIMESTAMP: OffsetSpec
+OFFSET_SPEC_NEXT_RECORD: OffsetSpec
+RECORD_OUTCOME_UNSPECIFIED: RecordOutcome
+RECORD_OUTCOME_COMMITTED: RecordOutcome
+RECORD_OUTCOME_ABORTED: RecordOutcome
+RECORD_OUTCOME_PENDING: RecordOutcome
 
 class FetchRequest(_message.Message):
     __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing")
@@ -201,7 +214,7 @@ class FetchStreamResponse(_message.Message):
     def __init__(self, data: _Optional[_Union[PartitionData, _Mapping]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level")
+    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level", "position", "report_position")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
@@ -210,6 +223,8 @@ class TailRequest(_message.Message):
     MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_END_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    REPORT_POSITION_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     start: TailStart
@@ -218,19 +233,38 @@ class TailRequest(_message.Message):
     max_records: int
     until_end: bool
     isolation_level: _common_pb2.IsolationLevel
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ...) -> None: ...
+    position: TailPosition
+    report_position: bool
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., report_position: bool = ...) -> None: ...
+
+class TailPosition(_message.Message):
+    __slots__ = ("offsets", "topic_id")
+    class OffsetsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    offsets: _containers.ScalarMap[int, int]
+    topic_id: bytes
+    def __init__(self, offsets: _Optional[_Mapping[int, int]] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
 
 class TailResponse(_message.Message):
-    __slots__ = ("partition", "records", "high_watermark", "skipped")
+    __slots__ = ("partition", "records", "high_watermark", "skipped", "position")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
     partition: int
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
     high_watermark: int
     skipped: SkippedRecords
-    def __init__(self, partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., high_watermark: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ...) -> None: ...
+    position: TailPosition
+    def __init__(self, partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., high_watermark: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ...) -> None: ...
 
 class ListOffsetsRequest(_message.Message):
     __slots__ = ("partitions", "isolation_level", "routing")
@@ -243,20 +277,22 @@ class ListOffsetsRequest(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[ListOffsetsPartition, _Mapping]]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ...) -> None: ...
 
 class ListOffsetsPartition(_message.Message):
-    __slots__ = ("topic", "partition", "spec", "timestamp_ms", "min_leader_epoch", "topic_id")
+    __slots__ = ("topic", "partition", "spec", "timestamp_ms", "min_leader_epoch", "topic_id", "from_offset")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
     MIN_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_OFFSET_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     spec: OffsetSpec
     timestamp_ms: int
     min_leader_epoch: int
     topic_id: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., spec: _Optional[_Union[OffsetSpec, str]] = ..., timestamp_ms: _Optional[int] = ..., min_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
+    from_offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., spec: _Optional[_Union[OffsetSpec, str]] = ..., timestamp_ms: _Optional[int] = ..., min_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., from_offset: _Optional[int] = ...) -> None: ...
 
 class ListOffsetsResponse(_message.Message):
     __slots__ = ("results",)
@@ -283,3 +319,69 @@ class ListOffsetsResult(_message.Message):
     log_start_offset: int
     log_bytes: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., log_start_offset: _Optional[int] = ..., log_bytes: _Optional[int] = ...) -> None: ...
+
+class SearchRequest(_message.Message):
+    __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    RANGES_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    BACKWARDS_FIELD_NUMBER: _ClassVar[int]
+    ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_SEARCHED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: bytes
+    ranges: _containers.RepeatedCompositeFieldContainer[SearchRange]
+    filter: str
+    backwards: bool
+    isolation_level: _common_pb2.IsolationLevel
+    max_records: int
+    max_bytes: int
+    max_searched_bytes: int
+    max_time_ms: int
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ...) -> None: ...
+
+class SearchRange(_message.Message):
+    __slots__ = ("partition", "first_offset", "end_offset")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    first_offset: int
+    end_offset: int
+    def __init__(self, partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ...) -> None: ...
+
+class SearchResponse(_message.Message):
+    __slots__ = ("results", "searched_bytes")
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    SEARCHED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[SearchResult]
+    searched_bytes: int
+    def __init__(self, results: _Optional[_Iterable[_Union[SearchResult, _Mapping]]] = ..., searched_bytes: _Optional[int] = ...) -> None: ...
+
+class SearchResult(_message.Message):
+    __slots__ = ("records", "rest", "end_offset", "reached_timestamp_ms", "deleted_offsets", "error")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    REST_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    REACHED_TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[FoundRecord]
+    rest: SearchRange
+    end_offset: int
+    reached_timestamp_ms: int
+    deleted_offsets: int
+    error: _common_pb2.Error
+    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class FoundRecord(_message.Message):
+    __slots__ = ("record", "outcome")
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    record: _common_pb2.Record
+    outcome: RecordOutcome
+    def __init__(self, record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ..., outcome: _Optional[_Union[RecordOutcome, str]] = ...) -> None: ...

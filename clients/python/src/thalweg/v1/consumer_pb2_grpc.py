@@ -55,6 +55,11 @@ class ConsumerServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_consumer__pb2.ListOffsetsRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_consumer__pb2.ListOffsetsResponse.FromString,
                 _registered_method=True)
+        self.Search = channel.unary_unary(
+                '/thalweg.v1.ConsumerService/Search',
+                request_serializer=thalweg_dot_v1_dot_consumer__pb2.SearchRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_consumer__pb2.SearchResponse.FromString,
+                _registered_method=True)
 
 
 class ConsumerServiceServicer(object):
@@ -97,6 +102,15 @@ class ConsumerServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Search(self, request, context):
+        """Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+        tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+        Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ConsumerServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -119,6 +133,11 @@ def add_ConsumerServiceServicer_to_server(servicer, server):
                     servicer.ListOffsets,
                     request_deserializer=thalweg_dot_v1_dot_consumer__pb2.ListOffsetsRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_consumer__pb2.ListOffsetsResponse.SerializeToString,
+            ),
+            'Search': grpc.unary_unary_rpc_method_handler(
+                    servicer.Search,
+                    request_deserializer=thalweg_dot_v1_dot_consumer__pb2.SearchRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_consumer__pb2.SearchResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -230,6 +249,33 @@ class ConsumerService(object):
             '/thalweg.v1.ConsumerService/ListOffsets',
             thalweg_dot_v1_dot_consumer__pb2.ListOffsetsRequest.SerializeToString,
             thalweg_dot_v1_dot_consumer__pb2.ListOffsetsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Search(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.ConsumerService/Search',
+            thalweg_dot_v1_dot_consumer__pb2.SearchRequest.SerializeToString,
+            thalweg_dot_v1_dot_consumer__pb2.SearchResponse.FromString,
             options,
             channel_credentials,
             insecure,

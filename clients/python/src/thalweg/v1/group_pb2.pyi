@@ -527,7 +527,7 @@ class GroupResult(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., group: _Optional[_Union[GroupDescription, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class GroupDescription(_message.Message):
-    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type")
+    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type", "uncommitted")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     GROUP_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -538,6 +538,7 @@ class GroupDescription(_message.Message):
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_TYPE_FIELD_NUMBER: _ClassVar[int]
+    UNCOMMITTED_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     state: GroupState
     group_epoch: int
@@ -548,7 +549,18 @@ class GroupDescription(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[GroupMember]
     partitions: _containers.RepeatedCompositeFieldContainer[GroupPartition]
     protocol_type: str
-    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ...) -> None: ...
+    uncommitted: _containers.RepeatedCompositeFieldContainer[UncommittedPartitions]
+    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ..., uncommitted: _Optional[_Iterable[_Union[UncommittedPartitions, _Mapping]]] = ...) -> None: ...
+
+class UncommittedPartitions(_message.Message):
+    __slots__ = ("topic", "partitions", "records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    records: int
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., records: _Optional[int] = ...) -> None: ...
 
 class GroupMember(_message.Message):
     __slots__ = ("member_id", "instance_id", "client_id", "host", "member_epoch", "subscription", "assigned", "target", "subscription_truncated", "classic_metadata", "classic_assignment")
@@ -623,20 +635,38 @@ class DeleteOffsetsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CommitResult, _Mapping]]] = ...) -> None: ...
 
 class ResetOffsetsRequest(_message.Message):
-    __slots__ = ("group_id", "topics", "position", "offset", "shift_by", "dry_run")
+    __slots__ = ("group_id", "topics", "position", "offset", "shift_by", "offsets", "dry_run")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     SHIFT_BY_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topics: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
     position: _consumer_pb2.ListOffsetsPartition
     offset: int
     shift_by: int
+    offsets: NewOffsets
     dry_run: bool
-    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., offsets: _Optional[_Union[NewOffsets, _Mapping]] = ..., dry_run: bool = ...) -> None: ...
+
+class NewOffsets(_message.Message):
+    __slots__ = ("offsets",)
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    offsets: _containers.RepeatedCompositeFieldContainer[NewOffset]
+    def __init__(self, offsets: _Optional[_Iterable[_Union[NewOffset, _Mapping]]] = ...) -> None: ...
+
+class NewOffset(_message.Message):
+    __slots__ = ("topic", "partition", "offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class ResetOffsetsResponse(_message.Message):
     __slots__ = ("results",)

@@ -152,6 +152,12 @@ pub fn all(name: &str) -> Vec<Call> {
         ),
         call(
             "ConsumerService",
+            "Search",
+            &[(Read, Topic)],
+            v1::SearchRequest { topic: name(), ranges: vec![Default::default()], ..Default::default() },
+        ),
+        call(
+            "ConsumerService",
             "ListOffsets",
             &[(Describe, Topic)],
             v1::ListOffsetsRequest {

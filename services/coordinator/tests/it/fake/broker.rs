@@ -210,6 +210,10 @@ impl ConsumerService for FakeBroker {
         Ok(Response::new(v1::FetchResponse { partitions }))
     }
 
+    async fn search(&self, _: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
+        Err(Status::unimplemented("coordinators do not search"))
+    }
+
     type FetchStreamStream = Answers<v1::FetchStreamResponse>;
 
     async fn fetch_stream(

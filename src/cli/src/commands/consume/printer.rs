@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use thalweg_client::Chunk;
 use thalweg_core::Offset;
 use thalweg_core::batch::RecordView;
+use thalweg_filter::Filter;
 use thalweg_json::record_json;
 use tokio::task::block_in_place;
 
@@ -38,6 +39,7 @@ enum Style {
 pub struct Printer {
     out: BufWriter<io::Stdout>,
     style: Style,
+    filter: Filter,
     left: Option<u64>,
     printed: u64,
     /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
@@ -60,6 +62,7 @@ impl Printer {
             ),
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
+            filter: args.filter.clone().unwrap_or_default(),
             left: args.max_records,
             printed: 0,
         }
@@ -70,8 +73,11 @@ impl Printer {
         if self.left == Some(0) { Next::Stop } else { Next::More }
     }
 
-    /// Prints and counts a record.
+    /// Prints and counts a record, if it matches the filter.
     pub fn record(&mut self, topic: &str, partition: i32, record: &RecordView<'_>) -> Result<Next, CliError> {
+        if !self.filter.matches_record(record) {
+            return Ok(self.next());
+        }
         self.write(topic, partition, record).map_err(CliError::output)?;
         self.printed += 1;
         if let Some(left) = &mut self.left {

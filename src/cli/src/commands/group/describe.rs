@@ -53,12 +53,24 @@ fn text(group: &proto::GroupDescription) -> Vec<String> {
         group.coordinator_id,
         group.coordinator_endpoint,
         group.group_epoch,
-        total_lag(group).map_or("unknown".to_owned(), |lag| lag.to_string()),
+        group.total_lag().map_or("unknown".to_owned(), |lag| lag.to_string()),
     )];
     if !group.protocol_type.is_empty() {
         lines.push(format!(
             "The members use Kafka's classic protocol, with the type {:?}.",
             group.protocol_type
+        ));
+    }
+    for proto::UncommittedPartitions { topic, partitions, records } in &group.uncommitted {
+        let named = proto::TopicPartitions {
+            topic: topic.clone(),
+            partitions: partitions.clone(),
+            ..Default::default()
+        };
+        let records = records.map_or("an unknown number of".to_owned(), |records| records.to_string());
+        lines.push(format!(
+            "The lag leaves out {}, with {records} records and no committed offset.",
+            short(&[named])
         ));
     }
     if !group.members.is_empty() {
@@ -129,16 +141,6 @@ fn partitions(group: &proto::GroupDescription) -> Vec<Vec<String>> {
     rows
 }
 
-/// Returns the total lag. `None` if nothing is committed, or if the log end of a committed partition is not
-/// known.
-fn total_lag(group: &proto::GroupDescription) -> Option<i64> {
-    let is_committed = |partition: &&proto::GroupPartition| partition.committed_offset.is_some();
-    if !group.partitions.is_empty() && !group.partitions.iter().any(|partition| is_committed(&partition)) {
-        return None;
-    }
-    group.partitions.iter().filter(is_committed).map(|partition| partition.lag).sum()
-}
-
 fn dash(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }
@@ -190,6 +192,7 @@ fn as_json(group: &proto::GroupDescription) -> Value {
             "committed_at_ms": partition.committed_at_ms,
         })
     };
+    let uncommitted = |some: &proto::UncommittedPartitions| json!({"topic": some.topic, "partitions": some.partitions, "records": some.records});
     json!({
         "group": group.group_id,
         "state": state_name(group.state()),
@@ -198,7 +201,8 @@ fn as_json(group: &proto::GroupDescription) -> Value {
         "protocol_type": group.protocol_type,
         "group_epoch": group.group_epoch,
         "assignment_epoch": group.assignment_epoch,
-        "lag": total_lag(group),
+        "lag": group.total_lag(),
+        "uncommitted": group.uncommitted.iter().map(uncommitted).collect::<Vec<_>>(),
         "members": group.members.iter().map(member).collect::<Vec<_>>(),
         "partitions": group.partitions.iter().map(partition).collect::<Vec<_>>(),
     })
@@ -258,10 +262,10 @@ mod tests {
     fn an_unknown_lag_is_not_zero() {
         let mut group = group();
         group.partitions[0].lag = None;
-        assert_eq!(total_lag(&group), None);
+        assert_eq!(group.total_lag(), None);
         assert!(text(&group)[0].ends_with("Lag: unknown"));
         group.partitions.remove(0);
-        assert_eq!(total_lag(&group), None, "nothing is committed");
+        assert_eq!(group.total_lag(), None, "nothing is committed");
     }
 
     #[test]

@@ -7,10 +7,10 @@ use crate::global::Global;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_broker::KafkaConfig;
 use thalweg_broker::{
     Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, WallClock,
 };
-use thalweg_broker::{HttpConfig, KafkaConfig};
 use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
 
@@ -124,7 +124,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
     let mut http = None;
     if let Some(address) = &args.http_listen {
         let listen = resolve("--http-listen", address).await?;
-        http = Some(HttpConfig { listen, or_free_port: false, hosts: args.http_hosts });
+        http = Some(args.http.config(listen, false));
     }
     Ok(BrokerConfig {
         kafka,

@@ -387,7 +387,7 @@ async fn http_port(args: &DevArgs, brokers: u16, listen: SocketAddr) -> Result<H
         Some(address) => resolve("--http-listen", address).await?,
         None => SocketAddr::from((Ipv4Addr::LOCALHOST, if is_usual { HTTP_PORT } else { 0 })),
     };
-    Ok(HttpConfig { listen, or_free_port: args.http_listen.is_none(), hosts: args.http_hosts.clone() })
+    Ok(args.http.config(listen, args.http_listen.is_none()))
 }
 
 /// The first broker's address for Kafka's protocol.

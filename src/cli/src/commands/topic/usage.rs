@@ -21,10 +21,19 @@ type Measured = BTreeMap<(String, i32), (proto::Usage, Instant)>;
 #[derive(Default)]
 struct Figures {
     led_partitions: u32,
+    /// Whether a partition has no leader that answers. The size is then not known.
+    lacks_partitions: bool,
     log_bytes: u64,
     offsets: u64,
     /// Records and bytes written, and records and bytes read.
     per_second: [f64; 4],
+}
+
+impl Figures {
+    /// A sum over the partitions, unless it lacks some.
+    fn known(&self, sum: u64) -> Option<u64> {
+        (!self.lacks_partitions).then_some(sum)
+    }
 }
 
 /// Shows these topics. Without names, shows all.
@@ -49,10 +58,15 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
             *rate += now.saturating_sub(earlier) as f64 / (at - *since).as_secs_f64();
         }
     }
-    for topic in
-        topics.iter().filter(|topic| (figures[&topic.name].led_partitions as usize) < topic.partitions.len())
-    {
-        eprintln!("note: some partitions of {} have no leader that answers, and are not counted", topic.name);
+    for topic in &topics {
+        let sum = figures.entry(topic.name.clone()).or_default();
+        sum.lacks_partitions = (sum.led_partitions as usize) < topic.partitions.len();
+        if sum.lacks_partitions {
+            eprintln!(
+                "note: some partitions of {} have no leader that answers, and are not counted",
+                topic.name
+            );
+        }
     }
     match global.output {
         OutputFormat::Json => print_json(&figures.iter().map(to_json).collect()),
@@ -81,8 +95,8 @@ fn to_json((name, figures): (&String, &Figures)) -> Value {
     let [records_in, bytes_in, records_out, bytes_out] = figures.per_second.map(|rate| rate.round() as u64);
     json!({
         "name": name,
-        "log_bytes": figures.log_bytes,
-        "offsets": figures.offsets,
+        "log_bytes": figures.known(figures.log_bytes),
+        "offsets": figures.known(figures.offsets),
         "records_in_per_second": records_in,
         "bytes_in_per_second": bytes_in,
         "records_out_per_second": records_out,
@@ -94,8 +108,10 @@ fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
     let [records_in, bytes_in, records_out, bytes_out] = figures.per_second;
     vec![
         name.clone(),
-        format!("{:.1} MB", figures.log_bytes as f64 / 1e6),
-        figures.offsets.to_string(),
+        figures
+            .known(figures.log_bytes)
+            .map_or("unknown".to_owned(), |bytes| format!("{:.1} MB", bytes as f64 / 1e6)),
+        figures.known(figures.offsets).map_or("unknown".to_owned(), |offsets| offsets.to_string()),
         format!("{records_in:.0}"),
         format!("{:.2}", bytes_in / 1e6),
         format!("{records_out:.0}"),

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/consumer.proto.
  */
 export const file_thalweg_v1_consumer: GenFile = /*@__PURE__*/
-  fileDesc("Chl0aGFsd2VnL3YxL2NvbnN1bWVyLnByb3RvEgp0aGFsd2VnLnYxIrkCCgxGZXRjaFJlcXVlc3QSLgoKcGFydGl0aW9ucxgBIAMoCzIaLnRoYWx3ZWcudjEuRmV0Y2hQYXJ0aXRpb24SFgoJbWluX2J5dGVzGAIgASgNSACIAQESGAoLbWF4X3dhaXRfbXMYAyABKA1IAYgBARIWCgltYXhfYnl0ZXMYBCABKA1IAogBARIzCg9pc29sYXRpb25fbGV2ZWwYBSABKA4yGi50aGFsd2VnLnYxLklzb2xhdGlvbkxldmVsEigKBmZvcm1hdBgGIAEoDjIYLnRoYWx3ZWcudjEuUmVjb3JkRm9ybWF0EiQKB3JvdXRpbmcYByABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmdCDAoKX21pbl9ieXRlc0IOCgxfbWF4X3dhaXRfbXNCDAoKX21heF9ieXRlcyLsAQoORmV0Y2hQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxIWCgltYXhfYnl0ZXMYBCABKA1IAIgBARIhChRjdXJyZW50X2xlYWRlcl9lcG9jaBgFIAEoBUgBiAEBEh4KEWxhc3RfbGVhZGVyX2Vwb2NoGAYgASgFSAKIAQESEAoIdG9waWNfaWQYByABKAxCDAoKX21heF9ieXRlc0IXChVfY3VycmVudF9sZWFkZXJfZXBvY2hCFAoSX2xhc3RfbGVhZGVyX2Vwb2NoIj4KDUZldGNoUmVzcG9uc2USLQoKcGFydGl0aW9ucxgBIAMoCzIZLnRoYWx3ZWcudjEuUGFydGl0aW9uRGF0YSLyAgoNUGFydGl0aW9uRGF0YRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLbmV4dF9vZmZzZXQYAyABKAMSFgoOaGlnaF93YXRlcm1hcmsYBCABKAMSGgoSbGFzdF9zdGFibGVfb2Zmc2V0GAUgASgDEhgKEGxvZ19zdGFydF9vZmZzZXQYBiABKAMSCwoDdGFnGAcgASgEEiAKBWVycm9yGAggASgLMhEudGhhbHdlZy52MS5FcnJvchIoCgdyZWNvcmRzGAkgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIYCg5yZWNvcmRfYmF0Y2hlcxgKIAEoDEgAEh4KEWxhc3RfbGVhZGVyX2Vwb2NoGAsgASgFSAGIAQESKwoHc2tpcHBlZBgMIAEoCzIaLnRoYWx3ZWcudjEuU2tpcHBlZFJlY29yZHNCBgoEZGF0YUIUChJfbGFzdF9sZWFkZXJfZXBvY2giXQoOU2tpcHBlZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhQKDGZpcnN0X29mZnNldBgDIAEoAxITCgtuZXh0X29mZnNldBgEIAEoAyLlAQoSRmV0Y2hTdHJlYW1SZXF1ZXN0Ei0KBXN0YXJ0GAEgASgLMhwudGhhbHdlZy52MS5GZXRjaFN0cmVhbVN0YXJ0SAASLwoGYXNzaWduGAIgASgLMh0udGhhbHdlZy52MS5GZXRjaFN0cmVhbUFzc2lnbkgAEjMKCHVuYXNzaWduGAMgASgLMh8udGhhbHdlZy52MS5GZXRjaFN0cmVhbVVuYXNzaWduSAASLwoGY3JlZGl0GAQgASgLMh0udGhhbHdlZy52MS5GZXRjaFN0cmVhbUNyZWRpdEgAQgkKB2NvbW1hbmQi4gEKEEZldGNoU3RyZWFtU3RhcnQSKAoGZm9ybWF0GAEgASgOMhgudGhhbHdlZy52MS5SZWNvcmRGb3JtYXQSMwoPaXNvbGF0aW9uX2xldmVsGAIgASgOMhoudGhhbHdlZy52MS5Jc29sYXRpb25MZXZlbBIcCg9tYXhfY2h1bmtfYnl0ZXMYAyABKA1IAIgBARIkCgdyb3V0aW5nGAQgASgOMhMudGhhbHdlZy52MS5Sb3V0aW5nEhcKD3JlcG9ydF9mYWlsdXJlcxgFIAEoCEISChBfbWF4X2NodW5rX2J5dGVzIkkKEUZldGNoU3RyZWFtQXNzaWduEjQKCnBhcnRpdGlvbnMYASADKAsyIC50aGFsd2VnLnYxLkZldGNoU3RyZWFtUGFydGl0aW9uIp0BChRGZXRjaFN0cmVhbVBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEgsKA3RhZxgEIAEoBBIeChFsYXN0X2xlYWRlcl9lcG9jaBgFIAEoBUgAiAEBEhAKCHRvcGljX2lkGAYgASgMQhQKEl9sYXN0X2xlYWRlcl9lcG9jaCJKChNGZXRjaFN0cmVhbVVuYXNzaWduEjMKCnBhcnRpdGlvbnMYASADKAsyHy50aGFsd2VnLnYxLlVuYXNzaWduZWRQYXJ0aXRpb24iNwoTVW5hc3NpZ25lZFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUiRAoRRmV0Y2hTdHJlYW1DcmVkaXQSDQoFYnl0ZXMYASABKAQSFAoHcmVjb3JkcxgCIAEoBEgAiAEBQgoKCF9yZWNvcmRzIj4KE0ZldGNoU3RyZWFtUmVzcG9uc2USJwoEZGF0YRgBIAEoCzIZLnRoYWx3ZWcudjEuUGFydGl0aW9uRGF0YSLZAQoLVGFpbFJlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoBRIkCgVzdGFydBgDIAEoDjIVLnRoYWx3ZWcudjEuVGFpbFN0YXJ0Eg4KBm9mZnNldBgEIAEoAxIUCgx0aW1lc3RhbXBfbXMYBSABKAMSEwoLbWF4X3JlY29yZHMYBiABKAQSEQoJdW50aWxfZW5kGAcgASgIEjMKD2lzb2xhdGlvbl9sZXZlbBgIIAEoDjIaLnRoYWx3ZWcudjEuSXNvbGF0aW9uTGV2ZWwiiwEKDFRhaWxSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKAUSIwoHcmVjb3JkcxgCIAMoCzISLnRoYWx3ZWcudjEuUmVjb3JkEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgDEisKB3NraXBwZWQYBCABKAsyGi50aGFsd2VnLnYxLlNraXBwZWRSZWNvcmRzIqUBChJMaXN0T2Zmc2V0c1JlcXVlc3QSNAoKcGFydGl0aW9ucxgBIAMoCzIgLnRoYWx3ZWcudjEuTGlzdE9mZnNldHNQYXJ0aXRpb24SMwoPaXNvbGF0aW9uX2xldmVsGAIgASgOMhoudGhhbHdlZy52MS5Jc29sYXRpb25MZXZlbBIkCgdyb3V0aW5nGAMgASgOMhMudGhhbHdlZy52MS5Sb3V0aW5nIroBChRMaXN0T2Zmc2V0c1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSJAoEc3BlYxgDIAEoDjIWLnRoYWx3ZWcudjEuT2Zmc2V0U3BlYxIUCgx0aW1lc3RhbXBfbXMYBCABKAMSHQoQbWluX2xlYWRlcl9lcG9jaBgFIAEoBUgAiAEBEhAKCHRvcGljX2lkGAYgASgMQhMKEV9taW5fbGVhZGVyX2Vwb2NoIkUKE0xpc3RPZmZzZXRzUmVzcG9uc2USLgoHcmVzdWx0cxgBIAMoCzIdLnRoYWx3ZWcudjEuTGlzdE9mZnNldHNSZXN1bHQi7QEKEUxpc3RPZmZzZXRzUmVzdWx0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSFAoMdGltZXN0YW1wX21zGAQgASgDEhQKDGxlYWRlcl9lcG9jaBgFIAEoBRIgCgVlcnJvchgGIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISHQoQbG9nX3N0YXJ0X29mZnNldBgHIAEoA0gAiAEBEhYKCWxvZ19ieXRlcxgIIAEoA0gBiAEBQhMKEV9sb2dfc3RhcnRfb2Zmc2V0QgwKCl9sb2dfYnl0ZXMqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAiqIAQoJVGFpbFN0YXJ0EhoKFlRBSUxfU1RBUlRfVU5TUEVDSUZJRUQQABIVChFUQUlMX1NUQVJUX0xBVEVTVBABEhcKE1RBSUxfU1RBUlRfRUFSTElFU1QQAhIVChFUQUlMX1NUQVJUX09GRlNFVBADEhgKFFRBSUxfU1RBUlRfVElNRVNUQU1QEAQqlQEKCk9mZnNldFNwZWMSGwoXT0ZGU0VUX1NQRUNfVU5TUEVDSUZJRUQQABIWChJPRkZTRVRfU1BFQ19MQVRFU1QQARIYChRPRkZTRVRfU1BFQ19FQVJMSUVTVBACEhkKFU9GRlNFVF9TUEVDX1RJTUVTVEFNUBADEh0KGU9GRlNFVF9TUEVDX01BWF9USU1FU1RBTVAQBDKwAgoPQ29uc3VtZXJTZXJ2aWNlEjwKBUZldGNoEhgudGhhbHdlZy52MS5GZXRjaFJlcXVlc3QaGS50aGFsd2VnLnYxLkZldGNoUmVzcG9uc2USUgoLRmV0Y2hTdHJlYW0SHi50aGFsd2VnLnYxLkZldGNoU3RyZWFtUmVxdWVzdBofLnRoYWx3ZWcudjEuRmV0Y2hTdHJlYW1SZXNwb25zZSgBMAESOwoEVGFpbBIXLnRoYWx3ZWcudjEuVGFpbFJlcXVlc3QaGC50aGFsd2VnLnYxLlRhaWxSZXNwb25zZTABEk4KC0xpc3RPZmZzZXRzEh4udGhhbHdlZy52MS5MaXN0T2Zmc2V0c1JlcXVlc3QaHy50aGFsd2VnLnYxLkxpc3RPZmZzZXRzUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
+  fileDesc("Chl0aGFsd2VnL3YxL2NvbnN1bWVyLnByb3RvEgp0aGFsd2VnLnYxIrkCCgxGZXRjaFJlcXVlc3QSLgoKcGFydGl0aW9ucxgBIAMoCzIaLnRoYWx3ZWcudjEuRmV0Y2hQYXJ0aXRpb24SFgoJbWluX2J5dGVzGAIgASgNSACIAQESGAoLbWF4X3dhaXRfbXMYAyABKA1IAYgBARIWCgltYXhfYnl0ZXMYBCABKA1IAogBARIzCg9pc29sYXRpb25fbGV2ZWwYBSABKA4yGi50aGFsd2VnLnYxLklzb2xhdGlvbkxldmVsEigKBmZvcm1hdBgGIAEoDjIYLnRoYWx3ZWcudjEuUmVjb3JkRm9ybWF0EiQKB3JvdXRpbmcYByABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmdCDAoKX21pbl9ieXRlc0IOCgxfbWF4X3dhaXRfbXNCDAoKX21heF9ieXRlcyLsAQoORmV0Y2hQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxIWCgltYXhfYnl0ZXMYBCABKA1IAIgBARIhChRjdXJyZW50X2xlYWRlcl9lcG9jaBgFIAEoBUgBiAEBEh4KEWxhc3RfbGVhZGVyX2Vwb2NoGAYgASgFSAKIAQESEAoIdG9waWNfaWQYByABKAxCDAoKX21heF9ieXRlc0IXChVfY3VycmVudF9sZWFkZXJfZXBvY2hCFAoSX2xhc3RfbGVhZGVyX2Vwb2NoIj4KDUZldGNoUmVzcG9uc2USLQoKcGFydGl0aW9ucxgBIAMoCzIZLnRoYWx3ZWcudjEuUGFydGl0aW9uRGF0YSLyAgoNUGFydGl0aW9uRGF0YRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLbmV4dF9vZmZzZXQYAyABKAMSFgoOaGlnaF93YXRlcm1hcmsYBCABKAMSGgoSbGFzdF9zdGFibGVfb2Zmc2V0GAUgASgDEhgKEGxvZ19zdGFydF9vZmZzZXQYBiABKAMSCwoDdGFnGAcgASgEEiAKBWVycm9yGAggASgLMhEudGhhbHdlZy52MS5FcnJvchIoCgdyZWNvcmRzGAkgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIYCg5yZWNvcmRfYmF0Y2hlcxgKIAEoDEgAEh4KEWxhc3RfbGVhZGVyX2Vwb2NoGAsgASgFSAGIAQESKwoHc2tpcHBlZBgMIAEoCzIaLnRoYWx3ZWcudjEuU2tpcHBlZFJlY29yZHNCBgoEZGF0YUIUChJfbGFzdF9sZWFkZXJfZXBvY2giXQoOU2tpcHBlZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhQKDGZpcnN0X29mZnNldBgDIAEoAxITCgtuZXh0X29mZnNldBgEIAEoAyLlAQoSRmV0Y2hTdHJlYW1SZXF1ZXN0Ei0KBXN0YXJ0GAEgASgLMhwudGhhbHdlZy52MS5GZXRjaFN0cmVhbVN0YXJ0SAASLwoGYXNzaWduGAIgASgLMh0udGhhbHdlZy52MS5GZXRjaFN0cmVhbUFzc2lnbkgAEjMKCHVuYXNzaWduGAMgASgLMh8udGhhbHdlZy52MS5GZXRjaFN0cmVhbVVuYXNzaWduSAASLwoGY3JlZGl0GAQgASgLMh0udGhhbHdlZy52MS5GZXRjaFN0cmVhbUNyZWRpdEgAQgkKB2NvbW1hbmQi4gEKEEZldGNoU3RyZWFtU3RhcnQSKAoGZm9ybWF0GAEgASgOMhgudGhhbHdlZy52MS5SZWNvcmRGb3JtYXQSMwoPaXNvbGF0aW9uX2xldmVsGAIgASgOMhoudGhhbHdlZy52MS5Jc29sYXRpb25MZXZlbBIcCg9tYXhfY2h1bmtfYnl0ZXMYAyABKA1IAIgBARIkCgdyb3V0aW5nGAQgASgOMhMudGhhbHdlZy52MS5Sb3V0aW5nEhcKD3JlcG9ydF9mYWlsdXJlcxgFIAEoCEISChBfbWF4X2NodW5rX2J5dGVzIkkKEUZldGNoU3RyZWFtQXNzaWduEjQKCnBhcnRpdGlvbnMYASADKAsyIC50aGFsd2VnLnYxLkZldGNoU3RyZWFtUGFydGl0aW9uIp0BChRGZXRjaFN0cmVhbVBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEgsKA3RhZxgEIAEoBBIeChFsYXN0X2xlYWRlcl9lcG9jaBgFIAEoBUgAiAEBEhAKCHRvcGljX2lkGAYgASgMQhQKEl9sYXN0X2xlYWRlcl9lcG9jaCJKChNGZXRjaFN0cmVhbVVuYXNzaWduEjMKCnBhcnRpdGlvbnMYASADKAsyHy50aGFsd2VnLnYxLlVuYXNzaWduZWRQYXJ0aXRpb24iNwoTVW5hc3NpZ25lZFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUiRAoRRmV0Y2hTdHJlYW1DcmVkaXQSDQoFYnl0ZXMYASABKAQSFAoHcmVjb3JkcxgCIAEoBEgAiAEBQgoKCF9yZWNvcmRzIj4KE0ZldGNoU3RyZWFtUmVzcG9uc2USJwoEZGF0YRgBIAEoCzIZLnRoYWx3ZWcudjEuUGFydGl0aW9uRGF0YSKeAgoLVGFpbFJlcXVlc3QSDQoFdG9waWMYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoBRIkCgVzdGFydBgDIAEoDjIVLnRoYWx3ZWcudjEuVGFpbFN0YXJ0Eg4KBm9mZnNldBgEIAEoAxIUCgx0aW1lc3RhbXBfbXMYBSABKAMSEwoLbWF4X3JlY29yZHMYBiABKAQSEQoJdW50aWxfZW5kGAcgASgIEjMKD2lzb2xhdGlvbl9sZXZlbBgIIAEoDjIaLnRoYWx3ZWcudjEuSXNvbGF0aW9uTGV2ZWwSKgoIcG9zaXRpb24YCSABKAsyGC50aGFsd2VnLnYxLlRhaWxQb3NpdGlvbhIXCg9yZXBvcnRfcG9zaXRpb24YCiABKAgiiAEKDFRhaWxQb3NpdGlvbhI2CgdvZmZzZXRzGAEgAygLMiUudGhhbHdlZy52MS5UYWlsUG9zaXRpb24uT2Zmc2V0c0VudHJ5EhAKCHRvcGljX2lkGAIgASgMGi4KDE9mZnNldHNFbnRyeRILCgNrZXkYASABKAUSDQoFdmFsdWUYAiABKAM6AjgBIrcBCgxUYWlsUmVzcG9uc2USEQoJcGFydGl0aW9uGAEgASgFEiMKB3JlY29yZHMYAiADKAsyEi50aGFsd2VnLnYxLlJlY29yZBIWCg5oaWdoX3dhdGVybWFyaxgDIAEoAxIrCgdza2lwcGVkGAQgASgLMhoudGhhbHdlZy52MS5Ta2lwcGVkUmVjb3JkcxIqCghwb3NpdGlvbhgFIAEoCzIYLnRoYWx3ZWcudjEuVGFpbFBvc2l0aW9uIqUBChJMaXN0T2Zmc2V0c1JlcXVlc3QSNAoKcGFydGl0aW9ucxgBIAMoCzIgLnRoYWx3ZWcudjEuTGlzdE9mZnNldHNQYXJ0aXRpb24SMwoPaXNvbGF0aW9uX2xldmVsGAIgASgOMhoudGhhbHdlZy52MS5Jc29sYXRpb25MZXZlbBIkCgdyb3V0aW5nGAMgASgOMhMudGhhbHdlZy52MS5Sb3V0aW5nIs8BChRMaXN0T2Zmc2V0c1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSJAoEc3BlYxgDIAEoDjIWLnRoYWx3ZWcudjEuT2Zmc2V0U3BlYxIUCgx0aW1lc3RhbXBfbXMYBCABKAMSHQoQbWluX2xlYWRlcl9lcG9jaBgFIAEoBUgAiAEBEhAKCHRvcGljX2lkGAYgASgMEhMKC2Zyb21fb2Zmc2V0GAcgASgDQhMKEV9taW5fbGVhZGVyX2Vwb2NoIkUKE0xpc3RPZmZzZXRzUmVzcG9uc2USLgoHcmVzdWx0cxgBIAMoCzIdLnRoYWx3ZWcudjEuTGlzdE9mZnNldHNSZXN1bHQi7QEKEUxpc3RPZmZzZXRzUmVzdWx0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSFAoMdGltZXN0YW1wX21zGAQgASgDEhQKDGxlYWRlcl9lcG9jaBgFIAEoBRIgCgVlcnJvchgGIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISHQoQbG9nX3N0YXJ0X29mZnNldBgHIAEoA0gAiAEBEhYKCWxvZ19ieXRlcxgIIAEoA0gBiAEBQhMKEV9sb2dfc3RhcnRfb2Zmc2V0QgwKCl9sb2dfYnl0ZXMi4wIKDVNlYXJjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSJwoGcmFuZ2VzGAMgAygLMhcudGhhbHdlZy52MS5TZWFyY2hSYW5nZRIOCgZmaWx0ZXIYBCABKAkSEQoJYmFja3dhcmRzGAUgASgIEjMKD2lzb2xhdGlvbl9sZXZlbBgGIAEoDjIaLnRoYWx3ZWcudjEuSXNvbGF0aW9uTGV2ZWwSGAoLbWF4X3JlY29yZHMYByABKA1IAIgBARIWCgltYXhfYnl0ZXMYCCABKA1IAYgBARIfChJtYXhfc2VhcmNoZWRfYnl0ZXMYCSABKA1IAogBARIYCgttYXhfdGltZV9tcxgKIAEoDUgDiAEBQg4KDF9tYXhfcmVjb3Jkc0IMCgpfbWF4X2J5dGVzQhUKE19tYXhfc2VhcmNoZWRfYnl0ZXNCDgoMX21heF90aW1lX21zIl4KC1NlYXJjaFJhbmdlEhEKCXBhcnRpdGlvbhgBIAEoBRIUCgxmaXJzdF9vZmZzZXQYAiABKAMSFwoKZW5kX29mZnNldBgDIAEoA0gAiAEBQg0KC19lbmRfb2Zmc2V0IlMKDlNlYXJjaFJlc3BvbnNlEikKB3Jlc3VsdHMYASADKAsyGC50aGFsd2VnLnYxLlNlYXJjaFJlc3VsdBIWCg5zZWFyY2hlZF9ieXRlcxgCIAEoBCL+AQoMU2VhcmNoUmVzdWx0EigKB3JlY29yZHMYASADKAsyFy50aGFsd2VnLnYxLkZvdW5kUmVjb3JkEiUKBHJlc3QYAiABKAsyFy50aGFsd2VnLnYxLlNlYXJjaFJhbmdlEhcKCmVuZF9vZmZzZXQYAyABKANIAIgBARIhChRyZWFjaGVkX3RpbWVzdGFtcF9tcxgEIAEoA0gBiAEBEhcKD2RlbGV0ZWRfb2Zmc2V0cxgFIAEoAxIgCgVlcnJvchgGIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3JCDQoLX2VuZF9vZmZzZXRCFwoVX3JlYWNoZWRfdGltZXN0YW1wX21zIl0KC0ZvdW5kUmVjb3JkEiIKBnJlY29yZBgBIAEoCzISLnRoYWx3ZWcudjEuUmVjb3JkEioKB291dGNvbWUYAiABKA4yGS50aGFsd2VnLnYxLlJlY29yZE91dGNvbWUqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAiqIAQoJVGFpbFN0YXJ0EhoKFlRBSUxfU1RBUlRfVU5TUEVDSUZJRUQQABIVChFUQUlMX1NUQVJUX0xBVEVTVBABEhcKE1RBSUxfU1RBUlRfRUFSTElFU1QQAhIVChFUQUlMX1NUQVJUX09GRlNFVBADEhgKFFRBSUxfU1RBUlRfVElNRVNUQU1QEAQqsgEKCk9mZnNldFNwZWMSGwoXT0ZGU0VUX1NQRUNfVU5TUEVDSUZJRUQQABIWChJPRkZTRVRfU1BFQ19MQVRFU1QQARIYChRPRkZTRVRfU1BFQ19FQVJMSUVTVBACEhkKFU9GRlNFVF9TUEVDX1RJTUVTVEFNUBADEh0KGU9GRlNFVF9TUEVDX01BWF9USU1FU1RBTVAQBBIbChdPRkZTRVRfU1BFQ19ORVhUX1JFQ09SRBAFKoUBCg1SZWNvcmRPdXRjb21lEh4KGlJFQ09SRF9PVVRDT01FX1VOU1BFQ0lGSUVEEAASHAoYUkVDT1JEX09VVENPTUVfQ09NTUlUVEVEEAESGgoWUkVDT1JEX09VVENPTUVfQUJPUlRFRBACEhoKFlJFQ09SRF9PVVRDT01FX1BFTkRJTkcQAzLxAgoPQ29uc3VtZXJTZXJ2aWNlEjwKBUZldGNoEhgudGhhbHdlZy52MS5GZXRjaFJlcXVlc3QaGS50aGFsd2VnLnYxLkZldGNoUmVzcG9uc2USUgoLRmV0Y2hTdHJlYW0SHi50aGFsd2VnLnYxLkZldGNoU3RyZWFtUmVxdWVzdBofLnRoYWx3ZWcudjEuRmV0Y2hTdHJlYW1SZXNwb25zZSgBMAESOwoEVGFpbBIXLnRoYWx3ZWcudjEuVGFpbFJlcXVlc3QaGC50aGFsd2VnLnYxLlRhaWxSZXNwb25zZTABEk4KC0xpc3RPZmZzZXRzEh4udGhhbHdlZy52MS5MaXN0T2Zmc2V0c1JlcXVlc3QaHy50aGFsd2VnLnYxLkxpc3RPZmZzZXRzUmVzcG9uc2USPwoGU2VhcmNoEhkudGhhbHdlZy52MS5TZWFyY2hSZXF1ZXN0GhoudGhhbHdlZy52MS5TZWFyY2hSZXNwb25zZUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_common]);
 
 /**
  * One long poll.
@@ -662,6 +662,22 @@ export type TailRequest = Message<"thalweg.v1.TailRequest"> & {
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 8;
    */
   isolationLevel: IsolationLevel;
+
+  /**
+   * The start offsets of single partitions. The others start at `start`. Records that were deleted since are
+   * reported in `skipped`.
+   *
+   * @generated from field: thalweg.v1.TailPosition position = 9;
+   */
+  position?: TailPosition | undefined;
+
+  /**
+   * Whether the first message has only `position`. The stream then fails if the topic is deleted, so that all
+   * its offsets belong to one topic.
+   *
+   * @generated from field: bool report_position = 10;
+   */
+  reportPosition: boolean;
 };
 
 /**
@@ -670,6 +686,34 @@ export type TailRequest = Message<"thalweg.v1.TailRequest"> & {
  */
 export const TailRequestSchema: GenMessage<TailRequest> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_consumer, 13);
+
+/**
+ * Where a reader is in a topic.
+ *
+ * @generated from message thalweg.v1.TailPosition
+ */
+export type TailPosition = Message<"thalweg.v1.TailPosition"> & {
+  /**
+   * The next offset of each partition.
+   *
+   * @generated from field: map<int32, int64> offsets = 1;
+   */
+  offsets: { [key: number]: bigint };
+
+  /**
+   * The topic's id, 16 bytes. If the topic has another id now, it is read from its beginning. Empty: not checked.
+   *
+   * @generated from field: bytes topic_id = 2;
+   */
+  topicId: Uint8Array;
+};
+
+/**
+ * Describes the message thalweg.v1.TailPosition.
+ * Use `create(TailPositionSchema)` to create a new message.
+ */
+export const TailPositionSchema: GenMessage<TailPosition> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 14);
 
 /**
  * Records of one partition, in order.
@@ -685,7 +729,7 @@ export type TailResponse = Message<"thalweg.v1.TailResponse"> & {
   partition: number;
 
   /**
-   * The records. Never empty.
+   * The records. Empty only with `position`.
    *
    * @generated from field: repeated thalweg.v1.Record records = 2;
    */
@@ -704,6 +748,13 @@ export type TailResponse = Message<"thalweg.v1.TailResponse"> & {
    * @generated from field: thalweg.v1.SkippedRecords skipped = 4;
    */
   skipped?: SkippedRecords | undefined;
+
+  /**
+   * With `report_position`, in the first message: where the stream starts.
+   *
+   * @generated from field: thalweg.v1.TailPosition position = 5;
+   */
+  position?: TailPosition | undefined;
 };
 
 /**
@@ -711,7 +762,7 @@ export type TailResponse = Message<"thalweg.v1.TailResponse"> & {
  * Use `create(TailResponseSchema)` to create a new message.
  */
 export const TailResponseSchema: GenMessage<TailResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_consumer, 14);
+  messageDesc(file_thalweg_v1_consumer, 15);
 
 /**
  * The partitions whose offsets are requested.
@@ -746,7 +797,7 @@ export type ListOffsetsRequest = Message<"thalweg.v1.ListOffsetsRequest"> & {
  * Use `create(ListOffsetsRequestSchema)` to create a new message.
  */
 export const ListOffsetsRequestSchema: GenMessage<ListOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_consumer, 15);
+  messageDesc(file_thalweg_v1_consumer, 16);
 
 /**
  * The offset to return for one partition.
@@ -797,6 +848,13 @@ export type ListOffsetsPartition = Message<"thalweg.v1.ListOffsetsPartition"> & 
    * @generated from field: bytes topic_id = 6;
    */
   topicId: Uint8Array;
+
+  /**
+   * Where to begin. Only with OFFSET_SPEC_NEXT_RECORD.
+   *
+   * @generated from field: int64 from_offset = 7;
+   */
+  fromOffset: bigint;
 };
 
 /**
@@ -804,7 +862,7 @@ export type ListOffsetsPartition = Message<"thalweg.v1.ListOffsetsPartition"> & 
  * Use `create(ListOffsetsPartitionSchema)` to create a new message.
  */
 export const ListOffsetsPartitionSchema: GenMessage<ListOffsetsPartition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_consumer, 16);
+  messageDesc(file_thalweg_v1_consumer, 17);
 
 /**
  * The offsets, in the order of the request.
@@ -825,7 +883,7 @@ export type ListOffsetsResponse = Message<"thalweg.v1.ListOffsetsResponse"> & {
  * Use `create(ListOffsetsResponseSchema)` to create a new message.
  */
 export const ListOffsetsResponseSchema: GenMessage<ListOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_consumer, 17);
+  messageDesc(file_thalweg_v1_consumer, 18);
 
 /**
  * The offset of one partition.
@@ -895,7 +953,239 @@ export type ListOffsetsResult = Message<"thalweg.v1.ListOffsetsResult"> & {
  * Use `create(ListOffsetsResultSchema)` to create a new message.
  */
 export const ListOffsetsResultSchema: GenMessage<ListOffsetsResult> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_consumer, 18);
+  messageDesc(file_thalweg_v1_consumer, 19);
+
+/**
+ * One step of a search.
+ *
+ * @generated from message thalweg.v1.SearchRequest
+ */
+export type SearchRequest = Message<"thalweg.v1.SearchRequest"> & {
+  /**
+   * The topic's name.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * See FetchPartition.topic_id.
+   *
+   * @generated from field: bytes topic_id = 2;
+   */
+  topicId: Uint8Array;
+
+  /**
+   * What to search. From 1 to 10,000 ranges.
+   *
+   * @generated from field: repeated thalweg.v1.SearchRange ranges = 3;
+   */
+  ranges: SearchRange[];
+
+  /**
+   * The filter, as for `thalweg consume --filter`. At most 1,024 bytes. Empty: all records match.
+   *
+   * @generated from field: string filter = 4;
+   */
+  filter: string;
+
+  /**
+   * Whether to begin at the end of each range.
+   *
+   * @generated from field: bool backwards = 5;
+   */
+  backwards: boolean;
+
+  /**
+   * Which records are searched. Default: read_uncommitted.
+   *
+   * @generated from field: thalweg.v1.IsolationLevel isolation_level = 6;
+   */
+  isolationLevel: IsolationLevel;
+
+  /**
+   * The most records from each range. Default 100; at most 10,000.
+   *
+   * @generated from field: optional uint32 max_records = 7;
+   */
+  maxRecords?: number | undefined;
+
+  /**
+   * The maximum size of the records in the response, in bytes. Default 2.5 MiB; at most 8 MiB. The first record is
+   * returned even if it is larger.
+   *
+   * @generated from field: optional uint32 max_bytes = 8;
+   */
+  maxBytes?: number | undefined;
+
+  /**
+   * The search stops after about this many bytes of stored batches. Default 256 MiB; at most 1 GiB.
+   *
+   * @generated from field: optional uint32 max_searched_bytes = 9;
+   */
+  maxSearchedBytes?: number | undefined;
+
+  /**
+   * The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
+   *
+   * @generated from field: optional uint32 max_time_ms = 10;
+   */
+  maxTimeMs?: number | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.SearchRequest.
+ * Use `create(SearchRequestSchema)` to create a new message.
+ */
+export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 20);
+
+/**
+ * Offsets of one partition.
+ *
+ * @generated from message thalweg.v1.SearchRange
+ */
+export type SearchRange = Message<"thalweg.v1.SearchRange"> & {
+  /**
+   * The partition.
+   *
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * The first offset.
+   *
+   * @generated from field: int64 first_offset = 2;
+   */
+  firstOffset: bigint;
+
+  /**
+   * The offset after the last one. Absent: the partition's end.
+   *
+   * @generated from field: optional int64 end_offset = 3;
+   */
+  endOffset?: bigint | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.SearchRange.
+ * Use `create(SearchRangeSchema)` to create a new message.
+ */
+export const SearchRangeSchema: GenMessage<SearchRange> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 21);
+
+/**
+ * The result of one step of a search.
+ *
+ * @generated from message thalweg.v1.SearchResponse
+ */
+export type SearchResponse = Message<"thalweg.v1.SearchResponse"> & {
+  /**
+   * One entry for each range, in the order of the request.
+   *
+   * @generated from field: repeated thalweg.v1.SearchResult results = 1;
+   */
+  results: SearchResult[];
+
+  /**
+   * The bytes of the stored batches that were read.
+   *
+   * @generated from field: uint64 searched_bytes = 2;
+   */
+  searchedBytes: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.SearchResponse.
+ * Use `create(SearchResponseSchema)` to create a new message.
+ */
+export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 22);
+
+/**
+ * What was found in one range.
+ *
+ * @generated from message thalweg.v1.SearchResult
+ */
+export type SearchResult = Message<"thalweg.v1.SearchResult"> & {
+  /**
+   * The matches, in the order of the search.
+   *
+   * @generated from field: repeated thalweg.v1.FoundRecord records = 1;
+   */
+  records: FoundRecord[];
+
+  /**
+   * What is not searched yet. The range is done when `first_offset` has reached `end_offset`.
+   *
+   * @generated from field: thalweg.v1.SearchRange rest = 2;
+   */
+  rest?: SearchRange | undefined;
+
+  /**
+   * The end of the range, or that of the partition if it is lower. Absent: the range was not begun.
+   *
+   * @generated from field: optional int64 end_offset = 3;
+   */
+  endOffset?: bigint | undefined;
+
+  /**
+   * The timestamp of the last record that was searched, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: optional int64 reached_timestamp_ms = 4;
+   */
+  reachedTimestampMs?: bigint | undefined;
+
+  /**
+   * The number of offsets at the start of the range that are deleted. They are not in `rest`.
+   *
+   * @generated from field: int64 deleted_offsets = 5;
+   */
+  deletedOffsets: bigint;
+
+  /**
+   * Why the search has stopped at `rest`.
+   *
+   * @generated from field: thalweg.v1.Error error = 6;
+   */
+  error?: Error | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.SearchResult.
+ * Use `create(SearchResultSchema)` to create a new message.
+ */
+export const SearchResultSchema: GenMessage<SearchResult> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 23);
+
+/**
+ * A record that matches.
+ *
+ * @generated from message thalweg.v1.FoundRecord
+ */
+export type FoundRecord = Message<"thalweg.v1.FoundRecord"> & {
+  /**
+   * The record.
+   *
+   * @generated from field: thalweg.v1.Record record = 1;
+   */
+  record?: Record | undefined;
+
+  /**
+   * Whether it counts for readers of committed records.
+   *
+   * @generated from field: thalweg.v1.RecordOutcome outcome = 2;
+   */
+  outcome: RecordOutcome;
+};
+
+/**
+ * Describes the message thalweg.v1.FoundRecord.
+ * Use `create(FoundRecordSchema)` to create a new message.
+ */
+export const FoundRecordSchema: GenMessage<FoundRecord> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_consumer, 24);
 
 /**
  * The format in which records are returned.
@@ -1020,6 +1310,15 @@ export enum OffsetSpec {
    * @generated from enum value: OFFSET_SPEC_MAX_TIMESTAMP = 4;
    */
   MAX_TIMESTAMP = 4,
+
+  /**
+   * The first offset from `from_offset` on that may have a record for the reader: the one behind the markers of
+   * transactions and, with read_committed, behind aborted records. -1 if the reader has nothing to read. At most
+   * 100 partitions of a request may have this spec.
+   *
+   * @generated from enum value: OFFSET_SPEC_NEXT_RECORD = 5;
+   */
+  NEXT_RECORD = 5,
 }
 
 /**
@@ -1027,6 +1326,47 @@ export enum OffsetSpec {
  */
 export const OffsetSpecSchema: GenEnum<OffsetSpec> = /*@__PURE__*/
   enumDesc(file_thalweg_v1_consumer, 2);
+
+/**
+ * What has become of a record's transaction.
+ *
+ * @generated from enum thalweg.v1.RecordOutcome
+ */
+export enum RecordOutcome {
+  /**
+   * The record belongs to no transaction.
+   *
+   * @generated from enum value: RECORD_OUTCOME_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * The transaction is committed.
+   *
+   * @generated from enum value: RECORD_OUTCOME_COMMITTED = 1;
+   */
+  COMMITTED = 1,
+
+  /**
+   * The transaction is aborted.
+   *
+   * @generated from enum value: RECORD_OUTCOME_ABORTED = 2;
+   */
+  ABORTED = 2,
+
+  /**
+   * The transaction is open, or an earlier one of the partition is.
+   *
+   * @generated from enum value: RECORD_OUTCOME_PENDING = 3;
+   */
+  PENDING = 3,
+}
+
+/**
+ * Describes the enum thalweg.v1.RecordOutcome.
+ */
+export const RecordOutcomeSchema: GenEnum<RecordOutcome> = /*@__PURE__*/
+  enumDesc(file_thalweg_v1_consumer, 3);
 
 /**
  * Reads records from partitions. The caller keeps the offsets.
@@ -1081,6 +1421,18 @@ export const ConsumerService: GenService<{
     methodKind: "unary";
     input: typeof ListOffsetsRequestSchema;
     output: typeof ListOffsetsResponseSchema;
+  },
+  /**
+   * Finds the records of a topic that match a filter. The leaders search for a limited time, and the answer
+   * tells which offsets are left: call it again with those. The searched bytes count against the caller's quota.
+   * Errors: INVALID_ARGUMENT with the name of the field, NOT_FOUND, RESOURCE_EXHAUSTED.
+   *
+   * @generated from rpc thalweg.v1.ConsumerService.Search
+   */
+  search: {
+    methodKind: "unary";
+    input: typeof SearchRequestSchema;
+    output: typeof SearchResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_thalweg_v1_consumer, 0);

@@ -1,0 +1,79 @@
+//! Lists and describes groups, with their lag.
+
+use crate::error::HttpError;
+use crate::json_response;
+use crate::query::Query;
+use crate::upstream::Upstream;
+use http::{Response, StatusCode};
+use serde_json::{Value, json};
+use thalweg_proto::v1;
+use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use tonic::body::Body;
+
+/// The most groups of one page.
+const MAX_PAGE_SIZE: u32 = 100;
+
+/// Serves `GET /groups`.
+pub(crate) async fn list(upstream: Upstream, mut query: Query) -> Result<Response<Body>, HttpError> {
+    let request = v1::ListGroupsRequest {
+        id_contains: query.text("search")?,
+        topic: query.text("topic")?,
+        page_size: query
+            .number("page_size")?
+            .filter(|size| (1..MAX_PAGE_SIZE).contains(size))
+            .unwrap_or(MAX_PAGE_SIZE),
+        page_token: query.text("page_token")?,
+        ..Default::default()
+    };
+    query.finish()?;
+    let page = GroupServiceClient::new(upstream.clone()).list_groups(request).await?.into_inner();
+    let ids = Vec::from_iter(page.groups.iter().map(|group| group.group_id.clone()));
+    let described = match ids.is_empty() {
+        true => Vec::new(),
+        false => descriptions(upstream, ids).await?,
+    };
+    let groups = page.groups.iter().zip(described).map(|(listed, result)| {
+        let lag = result.group.and_then(|group| group.total_lag());
+        summary(&listed.group_id, listed.state(), listed.members as usize, lag)
+    });
+    let next = Some(&page.next_page_token).filter(|token| !token.is_empty());
+    Ok(json_response(StatusCode::OK, &json!({"groups": Vec::from_iter(groups), "next_page_token": next})))
+}
+
+/// Serves `GET /groups/ID`. The fields have the names that `thalweg group describe -o json` gives them.
+pub(crate) async fn describe(
+    upstream: Upstream,
+    id: &str,
+    query: Query,
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    // The error of the only group is that of the call.
+    let result = descriptions(upstream, vec![id.to_owned()]).await?.pop();
+    let group = result.and_then(|result| result.group).unwrap_or_default();
+    let partition = |partition: &v1::GroupPartition| {
+        json!({
+            "topic": partition.topic,
+            "partition": partition.partition,
+            "current_offset": partition.committed_offset,
+            "log_end_offset": partition.log_end_offset,
+            "lag": partition.lag,
+            "member": Some(&partition.member_id).filter(|id| !id.is_empty()),
+            "committed_at_ms": partition.committed_at_ms,
+        })
+    };
+    let uncommitted = |some: &v1::UncommittedPartitions| json!({"topic": some.topic, "partitions": some.partitions, "records": some.records});
+    let mut described = summary(id, group.state(), group.members.len(), group.total_lag());
+    described["partitions"] = group.partitions.iter().map(partition).collect();
+    described["uncommitted"] = group.uncommitted.iter().map(uncommitted).collect();
+    Ok(json_response(StatusCode::OK, &described))
+}
+
+async fn descriptions(upstream: Upstream, group_ids: Vec<String>) -> Result<Vec<v1::GroupResult>, HttpError> {
+    let mut client = GroupServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
+    Ok(client.describe_groups(v1::DescribeGroupsRequest { group_ids }).await?.into_inner().groups)
+}
+
+fn summary(id: &str, state: v1::GroupState, members: usize, lag: Option<i64>) -> Value {
+    let state = state.as_str_name().trim_start_matches("GROUP_STATE_").to_ascii_lowercase();
+    json!({"group": id, "state": state, "member_count": members, "lag": lag})
+}

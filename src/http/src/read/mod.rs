@@ -1,0 +1,169 @@
+//! Reads a topic as JSON lines, or as server-sent events.
+
+mod options;
+mod output;
+mod position;
+
+pub(crate) use options::Options;
+
+use crate::body::in_background;
+use crate::credential::bearer;
+use crate::error::HttpError;
+use crate::query::Query;
+use crate::upstream::Upstream;
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, stream};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use output::{Format, Output};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::batch::Header;
+use thalweg_filter::Filter;
+use thalweg_proto::v1;
+use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use tokio::time::{Instant, timeout_at};
+use tonic::body::Body;
+use tonic::{Status, Streaming};
+
+/// Serves `GET /topics/NAME/records`. An error after the first record is the last line or event.
+pub(crate) async fn read(
+    mut upstream: Upstream,
+    topic: &str,
+    query: Query,
+    headers: &HeaderMap,
+) -> Result<Response<Body>, HttpError> {
+    let options = Options::parse(topic, query, headers)?;
+    upstream.credentials.extend(options.token.as_deref().and_then(bearer));
+    let (format, has_ended) = (options.format, options.has_ended);
+    let mut response = Response::new(Body::empty());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
+    if has_ended {
+        // Only this status keeps `EventSource` from connecting again.
+        *response.status_mut() = StatusCode::NO_CONTENT;
+        return Ok(response);
+    }
+    *response.body_mut() = match Reading::begin(upstream, options).await {
+        Ok((first, reading)) => {
+            let further = stream::unfold(reading, async |mut reading| Some((reading.next().await?, reading)));
+            let texts =
+                stream::iter([first]).chain(further).filter(|text| std::future::ready(!text.is_empty()));
+            Body::new(StreamBody::new(texts.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))))))
+        }
+        // `EventSource` would give up for ever after another status than 200.
+        Err(error) if format == Format::Events && error.is_retriable() => Body::new(format.failure(&error)),
+        Err(error) => return Err(error),
+    };
+    Ok(response)
+}
+
+/// A stream of records to a caller.
+struct Reading {
+    /// `None` after the end.
+    messages: Option<Streaming<v1::TailResponse>>,
+    output: Output,
+    filter: Arc<Filter>,
+    records_left: u64,
+    heartbeat: Option<Duration>,
+}
+
+impl Reading {
+    /// Starts to read. Returns the first text. An error that is known before any record belongs in the status.
+    async fn begin(upstream: Upstream, options: Options) -> Result<(String, Reading), HttpError> {
+        let Options { request, format, filter, max_records, heartbeat, .. } = options;
+        let (topic, until_end) = (request.topic.clone(), request.until_end);
+        let has_position = request.report_position;
+        let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
+        let mut messages = client.tail(request).await?.into_inner();
+        let start =
+            if has_position { messages.message().await?.and_then(|first| first.position) } else { None };
+        let (output, mut text) = Output::begin(topic, format, start)?;
+        // Who follows gets the status at once.
+        let first = if until_end && !has_position {
+            Some(messages.next().await)
+        } else {
+            messages.next().now_or_never()
+        };
+        let filter = Arc::new(filter);
+        let mut reading =
+            Reading { messages: Some(messages), output, filter, records_left: max_records, heartbeat };
+        if let Some(first) = first {
+            text += &reading.text_of(first.transpose()?.map(Ok)).await;
+        }
+        Ok((text, reading))
+    }
+
+    /// The next text for the caller. `None` after the end.
+    async fn next(&mut self) -> Option<String> {
+        let beat = self.heartbeat.map(|interval| Instant::now() + interval);
+        loop {
+            let next = self.messages.as_mut()?.next();
+            let message = match beat {
+                // A search without matches always has a next message.
+                Some(at) if Instant::now() >= at => None,
+                Some(at) => timeout_at(at, next).await.ok(),
+                None => Some(next.await),
+            };
+            let Some(message) = message else { return Some(self.output.heartbeat()) };
+            let text = self.text_of(message).await;
+            if !text.is_empty() {
+                return Some(text);
+            }
+        }
+    }
+
+    /// The text for a message of the broker, or for the end of its stream.
+    async fn text_of(&mut self, message: Option<Result<v1::TailResponse, Status>>) -> String {
+        let matching = match message {
+            Some(Ok(message)) => self.matching(message).await,
+            Some(Err(status)) => Err(status.into()),
+            None => {
+                self.messages = None;
+                return self.output.end();
+            }
+        };
+        match matching {
+            Ok((message, next_offset)) if self.records_left > 0 => self.output.records(&message, next_offset),
+            Ok((message, next_offset)) => {
+                self.messages = None;
+                self.output.records(&message, next_offset) + &self.output.end()
+            }
+            Err(error) => {
+                self.messages = None;
+                self.output.format.failure(&error)
+            }
+        }
+    }
+
+    /// Leaves the records that the caller gets in a message. Also returns the offset behind those that were looked at.
+    async fn matching(
+        &mut self,
+        mut message: v1::TailResponse,
+    ) -> Result<(v1::TailResponse, i64), HttpError> {
+        let behind = |records: &[v1::Record]| records.last().map_or(0, |last| last.offset + 1);
+        let mut next_offset = behind(&message.records);
+        if !self.filter.is_empty() {
+            let filter = Arc::clone(&self.filter);
+            message = in_background(move || {
+                message.records.retain(|record| {
+                    filter.matches(record.key.as_deref(), record.value.as_deref(), || headers(record))
+                });
+                message
+            })
+            .await?;
+        }
+        if message.records.len() as u64 >= self.records_left {
+            message.records.truncate(self.records_left as usize);
+            next_offset = behind(&message.records);
+        }
+        self.records_left -= message.records.len() as u64;
+        Ok((message, next_offset))
+    }
+}
+
+fn headers(record: &v1::Record) -> impl Iterator<Item = Header<'_>> {
+    record.headers.iter().map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
+}

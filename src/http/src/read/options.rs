@@ -1,0 +1,109 @@
+//! The parameters of a read.
+
+use super::output::{END_ID, Format};
+use super::position;
+use crate::error::HttpError;
+use crate::query::Query;
+use bytes::Bytes;
+use http::HeaderMap;
+use http::header::ACCEPT;
+use std::time::Duration;
+use thalweg_filter::Filter;
+use thalweg_proto::v1::{self, IsolationLevel, TailStart};
+
+/// The time between two heartbeats, in seconds. Proxies close a connection that is quiet for a minute.
+const DEFAULT_HEARTBEAT: u16 = 15;
+
+/// What a caller wants to read, and in which form.
+pub(crate) struct Options {
+    pub(super) request: v1::TailRequest,
+    pub(super) format: Format,
+    pub(super) filter: Filter,
+    pub(super) max_records: u64,
+    pub(super) heartbeat: Option<Duration>,
+    /// The token in the URL. `EventSource` cannot send headers.
+    pub(super) token: Option<Bytes>,
+    /// Whether `EventSource` connects again after the end of its stream.
+    pub(super) has_ended: bool,
+}
+
+impl Options {
+    pub(crate) fn parse(topic: &str, mut query: Query, headers: &HeaderMap) -> Result<Options, HttpError> {
+        let accepted = headers.get(ACCEPT).map(|kinds| kinds.as_bytes().to_ascii_lowercase());
+        let has_events = accepted.is_some_and(|kinds| kinds.starts_with(b"text/event-stream"));
+        let follows = query.flag("follow")?.unwrap_or(has_events);
+        let expected = "earliest, latest, an offset, offsets of partitions like 0:12,1:40, or a time like 2026-01-31T12:00:00Z";
+        let mut from = query
+            .with("from", expected, start)?
+            .unwrap_or_else(|| at(if follows { TailStart::Latest } else { TailStart::Earliest }));
+        let last_id = headers.get("last-event-id").filter(|id| has_events && !id.is_empty());
+        if let Some(id) = last_id.filter(|id| *id != END_ID) {
+            let wrong = || {
+                HttpError::invalid(
+                    "Last-Event-ID is not an id of this stream",
+                    "send the id unchanged, or none",
+                )
+            };
+            from = id.to_str().ok().and_then(at_position).ok_or_else(wrong)?;
+        }
+        let isolation = query.with("isolation", "read_committed or read_uncommitted", |text| match text {
+            "read_committed" => Some(IsolationLevel::ReadCommitted),
+            "read_uncommitted" => Some(IsolationLevel::ReadUncommitted),
+            _ => None,
+        })?;
+        let numbers = |text: &str| text.split(',').map(|number| number.parse().ok()).collect();
+        let positive = |text: &str| text.parse().ok().filter(|count| *count > 0);
+        let filter = query.text("filter")?.parse().map_err(|error| {
+            HttpError::invalid(format!("the filter is not valid: {error}"), "/openapi.json describes it")
+        })?;
+        let seconds = query
+            .with("heartbeat", "a number of seconds up to 65535, or 0 for none", |text| text.parse().ok())?;
+        let heartbeat =
+            seconds.or((follows || has_events).then_some(DEFAULT_HEARTBEAT)).filter(|seconds| *seconds > 0);
+        let options = Options {
+            request: v1::TailRequest {
+                topic: topic.to_owned(),
+                partitions: query
+                    .with("partition", "numbers with commas between them", numbers)?
+                    .unwrap_or_default(),
+                until_end: !follows,
+                isolation_level: isolation.unwrap_or_default().into(),
+                report_position: has_events || seconds.is_some_and(|seconds| seconds > 0),
+                ..from
+            },
+            format: if has_events { Format::Events } else { Format::Lines },
+            filter,
+            max_records: query.with("max_records", "a whole number from 1 on", positive)?.unwrap_or(u64::MAX),
+            heartbeat: heartbeat.map(|seconds| Duration::from_secs(seconds.into())),
+            token: query.bytes("access_token")?,
+            has_ended: last_id.is_some_and(|id| id == END_ID),
+        };
+        query.finish().map(|()| options)
+    }
+}
+
+fn at(start: TailStart) -> v1::TailRequest {
+    v1::TailRequest { start: start.into(), ..Default::default() }
+}
+
+/// A partition without an offset starts at its oldest record, because it may be new.
+fn at_position(text: &str) -> Option<v1::TailRequest> {
+    Some(v1::TailRequest { position: Some(position::parse(text)?), ..at(TailStart::Earliest) })
+}
+
+/// A request with the start that the text names.
+fn start(text: &str) -> Option<v1::TailRequest> {
+    match (text, text.parse()) {
+        ("earliest", _) => Some(at(TailStart::Earliest)),
+        ("latest", _) => Some(at(TailStart::Latest)),
+        (_, Ok(offset)) => Some(v1::TailRequest { offset, ..at(TailStart::Offset) }),
+        _ => at_position(text).or_else(|| {
+            // The plus of a time zone becomes a space in a URL.
+            let parse = |text: &str| text.parse::<jiff::Timestamp>().ok();
+            let with_plus =
+                || text.rsplit_once(' ').and_then(|(time, zone)| parse(&format!("{time}+{zone}")));
+            let timestamp_ms = parse(text).or_else(with_plus)?.as_millisecond();
+            Some(v1::TailRequest { timestamp_ms, ..at(TailStart::Timestamp) })
+        }),
+    }
+}

@@ -1,0 +1,111 @@
+//! The headers of a request that become headers of its records. Credentials and cookies never do.
+
+use crate::credential;
+use crate::error::HttpError;
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue};
+use percent_encoding::percent_decode;
+use thalweg_proto::v1::Header;
+
+/// The headers of a trace context (W3C).
+pub(crate) const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
+/// Parts of the names under which senders and proxies pass credentials on.
+const SECRET_NAMES: [&str; 14] = [
+    "authoriz",
+    "authentic",
+    "-auth-",
+    "cookie",
+    "token",
+    "secret",
+    "passw",
+    "credential",
+    "session",
+    "api-key",
+    "apikey",
+    "access-key",
+    "jwt",
+    "oidc",
+];
+/// A shorter credential can be in any header by chance.
+const MIN_SECRET_BYTES: usize = 8;
+
+/// Whether the request is a CloudEvent in binary mode.
+pub(crate) fn is_cloud_event(request: &HeaderMap) -> bool {
+    request.contains_key("ce-specversion")
+}
+
+/// The headers that `chosen` names, and the attributes of a CloudEvent. A name that ends with `*` stands for all that
+/// begin with it.
+pub(crate) fn of_request(request: &HeaderMap, chosen: &[Bytes]) -> Result<Vec<Header>, HttpError> {
+    let lists = Vec::from_iter(chosen.iter().map(|list| String::from_utf8_lossy(list).to_ascii_lowercase()));
+    let chosen = Vec::from_iter(lists.iter().flat_map(|list| list.split(',')).map(str::trim));
+    if let Some(name) = chosen.iter().find(|name| is_secret(name)) {
+        let message = format!("the header {name} may be a credential, and those are never stored");
+        return Err(HttpError::invalid(message, "remove it from copy_header"));
+    }
+    let is_chosen = |name: &str| {
+        chosen.iter().any(|one| one.strip_suffix('*').map_or(*one == name, |start| name.starts_with(start)))
+    };
+    let is_event = is_cloud_event(request);
+    let is_structured = request
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/cloudevents+"));
+    let credentials = credential::of_request(request);
+    let mut headers = Vec::new();
+    for (name, value) in
+        request.iter().filter(|(_, value)| !credentials.iter().any(|own| has_token(value, own)))
+    {
+        let name = name.as_str();
+        // The names and values are those of the binding of CloudEvents to Kafka.
+        if let Some(attribute) = name.strip_prefix("ce-").filter(|_| is_event) {
+            headers.push(Header::new(
+                format!("ce_{attribute}").as_bytes(),
+                Some(attribute_value(value.as_bytes())),
+            ));
+        } else if (name == CONTENT_TYPE && (is_event || is_structured))
+            || (is_chosen(name) && !is_secret(name))
+        {
+            headers.push(copy(name, value));
+        }
+    }
+    Ok(headers)
+}
+
+/// The request's trace context, for records that have none. Empty if it is not valid.
+pub(crate) fn trace_context(request: &HeaderMap) -> Vec<Header> {
+    let is_valid = |parent: &HeaderValue| {
+        let fields = parent.as_bytes().split(|byte| *byte == b'-').take(4);
+        fields.clone().map(<[u8]>::len).eq([2, 32, 16, 2]) && fields.flatten().all(u8::is_ascii_hexdigit)
+    };
+    let names = TRACE_HEADERS.into_iter().filter(|_| request.get(TRACE_HEADERS[0]).is_some_and(is_valid));
+    names.filter_map(|name| Some(copy(name, request.get(name)?))).collect()
+}
+
+fn copy(name: &str, value: &HeaderValue) -> Header {
+    Header::new(name.as_bytes(), Some(Bytes::copy_from_slice(value.as_bytes())))
+}
+
+fn is_secret(name: &str) -> bool {
+    let name = format!("-{}-", name.replace('_', "-"));
+    SECRET_NAMES.iter().any(|part| name.contains(part))
+}
+
+/// Whether a header repeats the token of the request's `credential`.
+fn has_token(value: &HeaderValue, credential: &HeaderValue) -> bool {
+    let token = credential.as_bytes().rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    token.len() >= MIN_SECRET_BYTES
+        && String::from_utf8_lossy(value.as_bytes()).contains(&*String::from_utf8_lossy(token))
+}
+
+/// Removes the quotes and the percent signs with which HTTP carries an attribute.
+fn attribute_value(value: &[u8]) -> Bytes {
+    let Some(quoted) = value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")) else {
+        return percent_decode(value).collect();
+    };
+    let mut bytes = quoted.iter().copied();
+    let unquoted = std::iter::from_fn(|| {
+        bytes.next().and_then(|byte| if byte == b'\\' { bytes.next() } else { Some(byte) })
+    });
+    percent_decode(&Vec::from_iter(unquoted)).collect()
+}
