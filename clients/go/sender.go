@@ -87,8 +87,10 @@ type batchQueue struct {
 type topicState struct {
 	partitions int32
 	lookedUpAt time.Time
-	// The partition for records without a key. It changes with each batch.
-	sticky int32
+	// The partitions that have a leader, or all if none has.
+	online []int32
+	// The index of the one that gets the records without a key. It changes with each batch.
+	sticky int
 }
 
 // sender collects records in batches, and writes each batch once.
@@ -181,8 +183,16 @@ func (s *sender) lookUpNow(ctx context.Context, topic string, timeout time.Durat
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	count := int32(len(found.Partitions))
-	s.topics[topic] = &topicState{partitions: count, lookedUpAt: s.client.clock.now(), sticky: rand.N(count)}
+	var all, online []int32
+	for _, one := range found.Partitions {
+		if all = append(all, one.Partition); one.LeaderId >= 0 {
+			online = append(online, one.Partition)
+		}
+	}
+	if online == nil {
+		online = all
+	}
+	s.topics[topic] = &topicState{partitions: int32(len(all)), lookedUpAt: s.client.clock.now(), online: online, sticky: rand.N(len(online))}
 	return nil
 }
 
@@ -205,7 +215,7 @@ func (s *sender) choosePartition(topic string, message *Message, now time.Time) 
 	case message.Key != nil:
 		return PartitionForKey(message.Key, known.partitions), true
 	default:
-		return known.sticky, true
+		return known.online[known.sticky], true
 	}
 }
 
@@ -309,9 +319,21 @@ func (q *batchQueue) endLinger() {
 	}
 }
 
+// A partition whose write takes longer gets no further records without a key.
+const stallTime = time.Second
+
 func (s *sender) leaveSticky(at place) {
-	if known := s.topics[at.topic]; known.sticky == at.partition {
-		known.sticky = (known.sticky + 1) % known.partitions
+	known := s.topics[at.topic]
+	if known.online[known.sticky] != at.partition {
+		return
+	}
+	// One step more than a round, so that it also moves on if all partitions are stalled.
+	for range len(known.online) + 1 {
+		known.sticky = (known.sticky + 1) % len(known.online)
+		q := s.queues[place{at.topic, known.online[known.sticky]}]
+		if q == nil || q.writing == nil || s.client.clock.since(q.writing.created) < s.options.Linger+stallTime {
+			return
+		}
 	}
 }
 

@@ -151,3 +151,13 @@ def topics(trial: Trial) -> None:
     expected = {"partitions": 3, "retention": "3600000", "listed": True, "second_creation": "TOPIC_ALREADY_EXISTS"}
     expect({name: seen[name] for name in expected}, expected, "the topic")
     wait_for("the topic is deleted", lambda: trial.name not in trial.cluster.run("topic list").split())
+
+
+def offline_partition(trial: Trial) -> None:
+    """Records without a key avoid the partitions that have no leader."""
+    trial.create_topic("--partitions 6 --replication-factor 1")
+    trial.together(lambda: trial.cluster.servers["broker-3"].stop(signal.SIGKILL))
+    wait_for("partitions are offline", lambda: trial.name in trial.cluster.run("topic list --unhealthy").split())
+    # Each record fills a batch, and each batch goes to the next partition.
+    driver = trial.produce(message("x" * 600_000) for _ in range(8))
+    expect(driver.events("failed"), [], "failures")

@@ -70,13 +70,17 @@ interface Queue {
   sequence: number;
   /** Whether the next write needs a new epoch, because the broker's sequence is not known. */
   isInDoubt: boolean;
+  /** When the write began that is under way. */
+  writingSince?: number | undefined;
 }
 
 interface TopicState {
   name: string;
   partitions: number;
   lookedUpAt: number;
-  /** The partition for records without a key. It changes with each batch. */
+  /** The partitions that have a leader, or all if none has. */
+  online: number[];
+  /** Selects the one that gets the records without a key. It changes with each batch. */
   sticky: number;
   queues: Map<number, Queue>;
 }
@@ -153,10 +157,12 @@ export class Sender {
 
   /** Gets the number of partitions. Fails if the topic does not exist. */
   async lookUp(name: string, deadline: number, control: Control): Promise<void> {
-    const partitions = (await metadata(this.#connection, name, deadline, control)).partitions.length;
+    const found = (await metadata(this.#connection, name, deadline, control)).partitions;
+    const [partitions, led] = [found.length, found.filter((one) => one.leaderId >= 0)];
+    const online = (led.length > 0 ? led : found).map((one) => one.partition);
     this.#cause = undefined;
     const topic = this.#topics.get(name) ?? { name, sticky: Math.floor(Math.random() * partitions), queues: new Map() };
-    this.#topics.set(name, Object.assign(topic, { partitions, lookedUpAt: now() }));
+    this.#topics.set(name, Object.assign(topic, { partitions, online, lookedUpAt: now() }));
   }
 
   /** Adds a message to its batch, and waits for the acknowledgement. */
@@ -252,8 +258,7 @@ export class Sender {
     const topic = this.#knownTopic(entry);
     if (!topic || this.#usedBytes + entry.size > this.#bufferBytes) return false;
     const { key } = entry.record;
-    const partition =
-      entry.partition ?? (key ? partitionForKey(key, topic.partitions) : topic.sticky % topic.partitions);
+    const partition = entry.partition ?? (key ? partitionForKey(key, topic.partitions) : keyless(topic));
     const batch = this.#batchFor(topic, partition, entry.size);
     const index = batch.records.push(entry.record) - 1;
     batch.size += entry.size;
@@ -305,10 +310,12 @@ export class Sender {
       const lingerMs = batch.created + this.#lingerMs - now();
       await (queue.waiting.length === 1 && !batch.isHurried && lingerMs > 0 ? queue.hurry.wait(lingerMs) : undefined);
       queue.waiting.shift();
+      queue.writingSince = now();
       leaveSticky(queue);
       this.#finish(queue, batch, await this.#write(queue, batch.records, batch.created + this.timeoutMs));
     }
     queue.last = undefined;
+    queue.writingSince = undefined;
   }
 
   #finish({ topic, partition }: Queue, batch: Batch, outcomes: Outcomes): void {
@@ -459,6 +466,20 @@ export class Sender {
   }
 }
 
+/** A partition whose write takes longer gets no further records without a key. */
+const STALL_MS = 1000;
+
+/** The partition for a record without a key. */
+function keyless({ online, sticky }: TopicState): number {
+  return online[sticky % online.length] ?? 0;
+}
+
 function leaveSticky({ topic, partition }: Queue): void {
-  if (topic.sticky % topic.partitions === partition) topic.sticky++;
+  if (keyless(topic) !== partition) return;
+  // One step more than a round, so that it also moves on if all partitions are stalled.
+  for (let steps = 0; steps <= topic.online.length; steps++) {
+    topic.sticky++;
+    const since = topic.queues.get(keyless(topic))?.writingSince;
+    if (since === undefined || now() - since < STALL_MS) return;
+  }
 }

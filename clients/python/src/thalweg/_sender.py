@@ -43,6 +43,8 @@ _MAX_THREADS = 32
 _MAX_FAILED_BATCHES = 1_000
 # The seconds between two lookups of the number of partitions.
 _METADATA_AGE = 30.0
+# A partition whose write takes longer gets no further records without a key, in seconds.
+_STALL_TIME = 1.0
 # With these codes, one record can cause the refusal of its whole batch.
 _INVALID_RECORD = {"MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION"}
 # With these codes, the broker has forgotten the producer's sequence, for example after a quiet week.
@@ -59,14 +61,23 @@ class _Queue:
     sequence: int = 0
     # Whether the next write needs a new epoch, because the broker's sequence is not known.
     is_in_doubt: bool = False
+    # When the write began that is under way.
+    writing_since: float = math.inf
 
 
 @dataclass
 class _Topic:
     partitions: int
     looked_up_at: float
-    # The partition for records without a key. It changes with each batch.
+    # The partitions that have a leader, or all if none has.
+    online: list[int]
+    # Selects the one that gets the records without a key. It changes with each batch.
     sticky: int = field(default_factory=lambda: random.randrange(1 << 30))
+
+    def keyless(self) -> int:
+        """Returns the partition for a record without a key."""
+        online = self.online
+        return online[self.sticky % len(online)]
 
 
 class Sender:
@@ -128,10 +139,11 @@ class Sender:
                 raise
 
     def _look_up_now(self, topic: str, deadline: float) -> _Topic:
-        partitions = len(_admin.metadata(self._connection, topic, deadline).partitions)
+        found = _admin.metadata(self._connection, topic, deadline).partitions
+        online = [one.partition for one in found if one.leader_id >= 0] or list(range(len(found)))
         with self.lock:
-            known = self._topics.setdefault(topic, _Topic(partitions, 0))
-            known.partitions, known.looked_up_at = partitions, now()
+            known = self._topics.setdefault(topic, _Topic(len(found), 0, online))
+            known.partitions, known.online, known.looked_up_at = len(found), online, now()
             return known
 
     def send(
@@ -165,7 +177,7 @@ class Sender:
                     raise BlockingIOError
                 known = self.look_up(topic, began or now())
             if partition is None:
-                partition = known.sticky % known.partitions if key is None else partition_for_key(key, known.partitions)
+                partition = known.keyless() if key is None else partition_for_key(key, known.partitions)
             elif not 0 <= partition < known.partitions:
                 raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
             with self.lock:
@@ -242,9 +254,15 @@ class Sender:
         return batch
 
     def _leave_sticky(self, topic: str, partition: int) -> None:
-        known = self._topics[topic]
-        if known.sticky % known.partitions == partition:
+        known, stalled = self._topics[topic], now() - _STALL_TIME
+        if known.keyless() != partition:
+            return
+        # One step more than a round, so that it also moves on if all partitions are stalled.
+        for _ in range(len(known.online) + 1):
             known.sticky += 1
+            waiting = self._queues.get((topic, known.keyless()))
+            if not waiting or waiting.writing_since > stalled:
+                return
 
     def _work(self) -> None:
         ended_at = math.inf
@@ -273,10 +291,12 @@ class Sender:
                 if is_due or not threading.main_thread().is_alive():
                     break
             waiting.batches.popleft()
+            waiting.writing_since = now()
             self._leave_sticky(batch.topic, batch.partition)
             request, batch.request = batch.request, None
         self._finish(batch, self._write(waiting, batch, request) if request and batch.count else [])
         with self.lock:
+            waiting.writing_since = math.inf
             if waiting.batches:
                 self._due.put((waiting.batches[0].created, next(self._numbers), waiting))
             else:
