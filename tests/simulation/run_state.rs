@@ -4,6 +4,7 @@ use crate::checker::{Group, History, Lives, Partition, Process, Transactions, Va
 use crate::dice::Dice;
 use crate::{checker, determinism};
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -154,6 +155,13 @@ impl RunState {
             unsettled: RefCell::default(),
             working: Cell::new(0),
         }
+    }
+
+    /// Runs a producer. The last read waits for it, and so sees all that it has written.
+    pub async fn producing(self: Rc<Self>, producer: impl Future<Output = ()>) {
+        self.working.set(self.working.get() + 1);
+        producer.await;
+        self.working.set(self.working.get() - 1);
     }
 
     /// Returns the current phase.

@@ -294,6 +294,14 @@ impl Work {
             workload::consume(&run_state, &bootstrap, index);
         }
         let mut others = Vec::new();
+        if first {
+            let view = if transactions { View::Uncommitted } else { View::Plain };
+            others.push(tokio::task::spawn_local(workload::search(
+                Rc::clone(&run_state),
+                bootstrap.clone(),
+                view,
+            )));
+        }
         if first && restores {
             tokio::task::spawn_local(workload::restore_topics(Rc::clone(&run_state), bootstrap.clone()));
         } else if first {
@@ -315,8 +323,12 @@ impl Work {
             others.extend(workload::kafka::start(&run_state, brokers, groups, transactions));
             let with_port =
                 |kafka: &String| Some(format!("{}:{}", kafka.rsplit_once(':')?.0, broker::HTTP_PORT));
-            let brokers = brokers.iter().filter_map(with_port).collect();
-            others.push(tokio::task::spawn_local(workload::http::produce(Rc::clone(&run_state), brokers)));
+            let brokers = Vec::from_iter(brokers.iter().filter_map(with_port));
+            let writing = workload::http::produce(Rc::clone(&run_state), brokers.clone());
+            others.push(tokio::task::spawn_local(Rc::clone(&run_state).producing(writing)));
+            if first {
+                others.push(tokio::task::spawn_local(workload::http::follow(Rc::clone(&run_state), brokers)));
+            }
         }
         if recreated_topic {
             let (run_state, bootstrap) = (|| Rc::clone(&run_state), || bootstrap.clone());

@@ -11,6 +11,7 @@ pub mod read;
 pub mod recreated_topic;
 pub mod replaced;
 pub mod rights;
+mod search;
 pub mod transactions;
 
 pub use admin::{create_topics, restore_topics};
@@ -18,6 +19,7 @@ pub use drain::drain;
 pub use group::{consume, settle, watch_kafka_group};
 pub use produce::produce;
 pub use read::{ask_ends, read};
+pub use search::search;
 
 use crate::checker::Value;
 use crate::credentials::ADMIN_TOKEN;

@@ -37,7 +37,7 @@ pub fn start(
 ) -> Vec<JoinHandle<()>> {
     let client = || Client::new(run_state, brokers);
     let mut tasks = vec![
-        tokio::task::spawn_local(client().produce()),
+        tokio::task::spawn_local(Rc::clone(run_state).producing(client().produce())),
         tokio::task::spawn_local(client().read(View::Plain)),
     ];
     if has_transactions {
