@@ -2,10 +2,11 @@
 import { type JSX, render } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { DescribeCallerResponse } from "../gen/access_pb.js";
-import { access, LOGIN_NEEDED, logOut, toFailure } from "./api.js";
+import { LOGIN_NEEDED, toFailure } from "./api.js";
 import { useLoad } from "./load.js";
 import { Caller } from "./rights.js";
 import { href, type Route, useRoute } from "./route.js";
+import { describeCaller, logOut, storage, whyEnded } from "./session.js";
 import { Icon, type IconName } from "./ui/icon.js";
 import { Empty, Loaded, Name, Page } from "./ui/parts.js";
 import { Toasts, toast } from "./ui/toast.js";
@@ -51,15 +52,6 @@ function View({ path: [section = "", name], params }: Route): JSX.Element {
           </Empty>
         </Page>
       );
-  }
-}
-
-/** The browser's storage, unless the user has turned it off. */
-function storage(): Storage | undefined {
-  try {
-    return localStorage;
-  } catch {
-    return undefined;
   }
 }
 
@@ -125,13 +117,14 @@ function focusSearch(event: KeyboardEvent): void {
 
 function App(): JSX.Element {
   const route = useRoute();
-  const [needsLogin, setNeedsLogin] = useState(false);
-  const caller = useLoad("caller", (call) => access.describeCaller({}, call), 0);
+  // The broker's message, once it has asked for a login.
+  const [refusal, setRefusal] = useState<string>();
+  const caller = useLoad("caller", describeCaller, 0);
   const main = useRef<HTMLElement>(null);
   const path = href(route.path);
   const lastPath = useRef(path);
   useEffect(() => {
-    addEventListener(LOGIN_NEEDED, () => setNeedsLogin(true));
+    addEventListener(LOGIN_NEEDED, (event) => setRefusal((first) => first ?? (event as CustomEvent<string>).detail));
     addEventListener("keydown", focusSearch);
   }, []);
   useEffect(() => {
@@ -140,7 +133,8 @@ function App(): JSX.Element {
     if (lastPath.current !== path) scrollTo(0, 0);
     lastPath.current = path;
   }, [path]);
-  if (needsLogin || route.path[0] === "login") return <Login />;
+  if (refusal !== undefined) return <Login ended={whyEnded(refusal, !!caller.value?.principal)} />;
+  if (route.path[0] === "login") return <Login ended="" />;
   return (
     <Caller.Provider value={caller.value}>
       <button type="button" class="skip" onClick={() => main.current?.focus()}>

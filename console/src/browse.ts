@@ -1,19 +1,21 @@
 /** The state of the list of records: pages, the search, and the live tail. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import { RecordOutcome } from "../gen/consumer_pb.js";
 import { type Failure, toFailure } from "./api.js";
-import { parseFilter } from "./filter.js";
 import { pause } from "./load.js";
 import { Reader, type Row, type Source, type Start } from "./reader.js";
 
 /** The number of records that each step adds. */
 const PAGE = 50;
-/** A search stops after this many records, and asks whether to go on. */
-const SEARCH_STEP = 200_000;
+/** A search stops after this time, and asks whether to go on. */
+const SEARCH_MS = 30_000;
 /** The list keeps at most this many records and bytes. */
 const MAX_ROWS = 500;
 const MAX_BYTES = 64 << 20;
 /** The least time between two fetches of new records, in milliseconds. */
-const LIVE_PAUSE_MS = 400;
+const LIVE_PAUSE_MS = 600;
+/** The time between two looks at records whose transactions are open. */
+const PENDING_MS = 3000;
 
 /** What the list shows. */
 export interface Listing {
@@ -53,6 +55,11 @@ const OPENING: Listing = {
   notes: [],
 };
 
+/** `PARTITION:OFFSET` */
+export function placeOf({ partition, record }: Row): string {
+  return `${partition}:${record.offset}`;
+}
+
 /** The bytes of a record's key, value and headers. */
 export function sizeOf({ record }: Row): number {
   const headers = record.headers.reduce((total, { key, value }) => total + key.length + (value?.length ?? 0), 0);
@@ -70,7 +77,7 @@ function fitting(rows: Row[]): Row[] {
 }
 
 /** Reads records. It begins again when `key` changes. With `isLive`, new records are added at the top. */
-export function useBrowser(key: string, source: Source, start: Start, filter: string, isLive: boolean): Browser {
+export function useBrowser(key: string, source: Source, start: Start, isLive: boolean): Browser {
   const [listing, setListing] = useState(OPENING);
   const [reader, setReader] = useState<Reader>();
   const paging = useRef(new AbortController());
@@ -79,14 +86,14 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
 
   const readPage = async (open: (signal: AbortSignal) => Promise<Reader>): Promise<void> => {
     paging.current = new AbortController();
-    const [{ signal }, accepts] = [paging.current, parseFilter(filter)];
+    const { signal } = paging.current;
     change(() => ({ isBusy: true, failure: undefined }));
     try {
       const from = await open(signal);
-      const until = from.examined + SEARCH_STEP;
+      const until = Date.now() + SEARCH_MS;
       let [wanted, bytes] = [PAGE, 0];
       do {
-        const rows = await from.next(wanted, signal, accepts);
+        const rows = await from.next(wanted, signal);
         if (signal.aborted && paging.current.signal !== signal) return;
         wanted -= rows.length;
         bytes += rows.reduce((total, row) => total + sizeOf(row), 0);
@@ -96,14 +103,14 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
           const lacksFirst = before.lacksFirst || kept.length < before.rows.length + rows.length;
           return { ...progress, lacksFirst, found: before.found + rows.length, rows: kept };
         });
-      } while (wanted > 0 && bytes < MAX_BYTES / 4 && from.unread > 0 && from.examined < until && !signal.aborted);
+      } while (wanted > 0 && bytes < MAX_BYTES / 4 && from.unread > 0 && Date.now() < until && !signal.aborted);
     } catch (error) {
       if (!signal.aborted) change(() => ({ failure: toFailure(error) }));
     }
     if (paging.current.signal === signal) change(() => ({ isBusy: false }));
   };
 
-  // The key stands for the source, the start and the filter.
+  // The key stands for the source and the start.
   useEffect(() => {
     setListing(OPENING);
     setReader(undefined);
@@ -115,15 +122,14 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
     return () => paging.current.abort();
   }, [key]);
 
-  // Another filter has another reader.
   useEffect(() => {
     if (!reader || !isLive || listing.lacksFirst) return;
     const stop = new AbortController();
-    const [{ signal }, accepts] = [stop, parseFilter(filter)];
+    const { signal } = stop;
     const follow = async (): Promise<void> => {
       while (!signal.aborted) {
         try {
-          const arrived = (await reader.arrivals(signal)).filter(({ record }) => accepts(record));
+          const arrived = await reader.arrivals(signal);
           change((before) => {
             const rows = fitting([...arrived, ...before.rows]);
             const isCut = before.isCut || rows.length < arrived.length + before.rows.length;
@@ -149,6 +155,24 @@ export function useBrowser(key: string, source: Source, start: Start, filter: st
     void follow();
     return () => stop.abort();
   }, [reader, isLive, listing.lacksFirst]);
+
+  const pending = listing.rows.filter(({ outcome }) => outcome === RecordOutcome.PENDING);
+  const latestPending = useRef(pending);
+  latestPending.current = pending;
+  useEffect(() => {
+    if (!reader || pending.length === 0) return;
+    const stop = new AbortController();
+    const update = async (): Promise<void> => {
+      for (await pause(PENDING_MS, stop.signal); !stop.signal.aborted; await pause(PENDING_MS, stop.signal)) {
+        // After a failure, the records stay pending.
+        const again = await reader.readAgain(latestPending.current, stop.signal).catch(() => []);
+        const byPlace = new Map(again.map((row) => [placeOf(row), row]));
+        change((before) => ({ rows: before.rows.map((row) => byPlace.get(placeOf(row)) ?? row) }));
+      }
+    };
+    void update();
+    return () => stop.abort();
+  }, [reader, pending.length > 0]);
 
   const more = (): void => {
     if (reader && !listing.isBusy) void readPage(async () => reader);

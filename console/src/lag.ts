@@ -1,118 +1,180 @@
-/** How far a group is behind, and why. */
-import { IsolationLevel } from "../gen/common_pb.js";
-import { OffsetSpec } from "../gen/consumer_pb.js";
-import { type GroupDescription, type GroupPartition, GroupState } from "../gen/group_pb.js";
-import { consumer } from "./api.js";
-import { ago, count, plural, sum } from "./format.js";
+/** Says why a group lags, as far as what was seen supports it. */
+import { type GroupPartition, GroupState } from "../gen/group_pb.js";
+import { ago, count, duration, plural, sum } from "./format.js";
 import type { Finding } from "./health.js";
+import { lastCommit, type Progress, type Seen, totalLag } from "./progress.js";
 
-/** After this time without a commit, a member that has records to read seems stuck. */
+/** After this time with a record to read and no progress, a member seems stuck. */
 const STUCK_MS = 30_000;
+/** After this time before an open transaction, a group seems to wait for it. */
+const HELD_MS = 6000;
 /** The time over which the lag is compared. Members commit only every few seconds. */
-const TREND_MS = 15_000;
+const TREND_MS = 30_000;
+/** The epoch of a static member that has stopped for now. */
+const AWAY = -2;
 
-/** After this time without a commit, a partition is checked for an open transaction. */
-const IDLE_MS = 6000;
-/** The most partitions that are checked for open transactions. */
-const MAX_ASKED = 100;
+/** One possible finding. `behind` begins a sentence about the lag. */
+type Check = (progress: Progress, behind: string) => Finding | undefined;
 
-/** The lag at one time. */
-export interface LagSample {
-  at: number;
-  lag: number;
-}
+const warning = (state: string, next: string): Finding => ({ tone: "warning", state, next });
+const neutral = (state: string, next: string): Finding => ({ tone: "neutral", state, next });
+const nameOf = ({ topic, partition }: GroupPartition): string => `partition ${partition} of ${topic}`;
+const isWaiting = ({ partition, ahead }: Seen): boolean =>
+  !!partition.lag && ahead !== "markers" && ahead !== "aborted";
 
-/** The lag of all partitions. `undefined` if no partition has one. */
-export function totalLag(group: GroupDescription): number | undefined {
-  return group.partitions.some(({ lag }) => lag !== undefined) ? sum(group.partitions, ({ lag }) => lag) : undefined;
-}
+const noOffsets: Check = ({ group }) => {
+  if (group.partitions.length > 0 && (group.uncommitted.length > 0 || lastCommit(group))) return undefined;
+  const isOther = group.protocolType !== "" && group.protocolType !== "consumer";
+  const next = isOther
+    ? "Its members are no consumers. Kafka Connect keeps its offsets in a topic."
+    : "The lag appears after the first commit.";
+  return neutral("The group has no offsets that can be compared.", next);
+};
 
-/** The time of the group's newest commit. */
-export function lastCommit(group: GroupDescription): number | undefined {
-  return group.partitions.reduce((newest, one) => Math.max(newest, Number(one.committedAtMs ?? 0)), 0) || undefined;
-}
+const noLeader: Check = ({ group }) => {
+  const isBlind = group.partitions.some((one) => one.committedOffset !== undefined && one.lag === undefined);
+  if (!isBlind && group.uncommitted.every((some) => some.records !== undefined)) return undefined;
+  const state = "The lag is not known, because the leader of a partition does not answer.";
+  return { tone: "bad", state, next: "The overview shows which brokers are down." };
+};
 
-/** The partitions that have records to read, and no recent commit. */
-function idlePartitions(group: GroupDescription): GroupPartition[] {
-  return group.partitions.filter((one) => one.lag && one.memberId && Number(one.committedAtMs) < Date.now() - IDLE_MS);
-}
+const beyondEnd: Check = ({ group }) => {
+  const found = group.partitions.find((one) => (one.committedOffset ?? 0n) > (one.logEndOffset ?? 0n));
+  const next = "Its consumers may miss new records. Stop them, and reset the offset.";
+  return found && warning(`The committed offset is beyond the end of ${nameOf(found)}.`, next);
+};
 
-/** A partition in which the group has read up to an open transaction. `undefined` also if the brokers do not tell. */
-export async function findHeld(group: GroupDescription, signal: AbortSignal): Promise<GroupPartition | undefined> {
-  const idle = idlePartitions(group).slice(0, MAX_ASKED);
-  if (idle.length === 0) return undefined;
-  const partitions = idle.map(({ topic, partition }) => ({ topic, partition, spec: OffsetSpec.LATEST }));
-  const request = { partitions, isolationLevel: IsolationLevel.READ_COMMITTED };
-  const stable = (await consumer.listOffsets(request, { signal }).catch(() => undefined))?.results ?? [];
-  // A reader may not have committed the position behind the last marker.
-  return idle.find(({ committedOffset = 0n, logEndOffset = 0n }, index) => {
-    const { offset = -1n, error } = stable[index] ?? {};
-    return !error && offset < logEndOffset && offset >= committedOffset && offset <= committedOffset + 1n;
-  });
-}
-
-/** Says why the group lags, if it does. `samples` has the oldest first. `held` is the result of `findHeld`. */
-export function explainLag(group: GroupDescription, samples: LagSample[], held?: GroupPartition): Finding {
-  const lag = totalLag(group);
-  if (lag === undefined) {
-    const next =
-      group.protocolType === "connect"
-        ? "Connect keeps its offsets in a topic."
-        : "The lag appears after the first commit.";
-    return { tone: "neutral", state: "The group has no offsets that can be compared.", next };
+const noMembers: Check = ({ group, samples }, behind) => {
+  if (group.members.length > 0) return undefined;
+  // One change can be a reset, or the last commit of a member.
+  const moves = samples.filter((one, index) => one.hasMoved && one.members + (samples[index - 1]?.members ?? 0) === 0);
+  const ofProgram = "Programs that choose their partitions themselves, such as Flink, commit without being members.";
+  if (moves.length > 1 && (moves.at(-1)?.at ?? 0) > Date.now() - STUCK_MS) {
+    return neutral(`${behind}. It has no members, but its offsets advance.`, ofProgram);
   }
-  const blind = group.partitions.filter((one) => one.committedOffset !== undefined && one.lag === undefined);
-  if (blind.length > 0) {
-    const state = `The lag of ${plural(blind.length, "partition")} is not known, because no leader answers.`;
-    return { tone: "bad", state, next: "The overview shows which brokers are down." };
+  if (group.groupEpoch === 0) {
+    return neutral(
+      `${behind}. It has never had a member, and its last commit was ${ago(lastCommit(group) ?? 0)}.`,
+      ofProgram,
+    );
   }
-  if (lag === 0) return { tone: "good", state: "The group has read everything.", next: "There is nothing to do." };
-  const behind = `The group is ${plural(lag, "record")} behind`;
-  if (group.members.length === 0) {
-    const next = "Start its consumers, or reset its offsets to skip these records.";
-    return { tone: "warning", state: `${behind}, because it has no members.`, next };
-  }
-  if (group.state !== GroupState.STABLE) {
-    const next = "If this lasts, look for a member that restarts, or that does not give up its partitions.";
-    return { tone: "warning", state: `${behind}, and its partitions are being assigned again.`, next };
-  }
-  const lagging = group.partitions.filter((one) => one.lag);
-  const unowned = lagging.find((one) => !one.memberId);
+  return warning(
+    `${behind}, because it has no members.`,
+    "Start its consumers, or reset its offsets to skip these records.",
+  );
+};
+
+const rebalance: Check = ({ group }, behind) => {
+  const next = "If this lasts, look for a member that restarts, or that does not give up its partitions.";
+  return group.state === GroupState.STABLE
+    ? undefined
+    : warning(`${behind}, and its partitions are being assigned again.`, next);
+};
+
+const unread: Check = ({ group, partitions }, behind) => {
+  const waiting = partitions.filter(isWaiting).map((seen) => seen.partition);
+  const unowned = waiting.find((one) => !one.memberId);
   if (unowned) {
+    const isWhole = !group.partitions.some((one) => one.topic === unowned.topic && one.memberId);
     const next = "Subscribe a member to that topic, or delete the group's offsets of it.";
-    return { tone: "warning", state: `${behind}, and no member reads ${unowned.topic}.`, next };
+    return warning(`${behind}, and no member reads ${isWhole ? unowned.topic : nameOf(unowned)}.`, next);
   }
-  if (held) {
-    const state = `${behind}, and has read up to an open transaction in partition ${held.partition} of ${held.topic}.`;
-    return {
-      tone: "warning",
-      state,
-      next: "Readers of committed records wait for its end. The view Transactions lists it.",
-    };
-  }
-  const earlier = samples.findLast((sample) => sample.at <= Date.now() - TREND_MS);
-  const stuck = lagging.find((one) => Number(one.committedAtMs) < Date.now() - STUCK_MS);
-  if (stuck) {
-    const state = `${behind}. The last commit in partition ${stuck.partition} of ${stuck.topic} was ${ago(stuck.committedAtMs ?? 0)}.`;
-    return {
-      tone: "warning",
-      state,
-      next: `If this stays, look at the member ${stuck.memberId}: it may hang on a record.`,
-    };
-  }
-  const since = samples.filter((sample) => earlier && sample.at > earlier.at);
-  if (earlier && lag > earlier.lag && since.every((sample) => sample.lag >= earlier.lag)) {
-    const canGrow = group.members.length < group.partitions.length;
-    const state = `${behind}, and the lag has grown by ${count(lag - earlier.lag)}: producers are faster than its members.`;
-    return {
-      tone: "warning",
-      state,
-      next: `Make the members faster, or add ${canGrow ? "members" : "partitions and members"}.`,
-    };
-  }
+  const away = group.members.find(
+    (member) => member.memberEpoch === AWAY && waiting.some((one) => one.memberId === member.memberId),
+  );
+  const next = "Start it again. Otherwise the others get its partitions when its session ends.";
+  return away && warning(`${behind}, and the static member ${away.instanceId} has stopped.`, next);
+};
+
+const held: Check = ({ partitions }, behind) => {
+  const found = partitions.find(({ ahead, since }) => ahead === "transaction" && since <= Date.now() - HELD_MS);
+  const next = "Readers of committed records wait for its end. The view Transactions lists it.";
+  return found && warning(`${behind}, and has read up to an open transaction in ${nameOf(found.partition)}.`, next);
+};
+
+const stuck: Check = ({ partitions }, behind) => {
+  const found = partitions.find(({ ahead, since }) => ahead === "records" && since <= Date.now() - STUCK_MS);
+  if (!found) return undefined;
+  const state = `${behind}. In ${nameOf(found.partition)}, its offset has not moved for at least ${duration(Date.now() - found.since)}.`;
+  return warning(state, `Look at the member ${found.partition.memberId}: it may hang on a record, or commit rarely.`);
+};
+
+const tooSlow: Check = ({ group, samples }, behind) => {
+  // The lag is lowest directly after a commit, so only those samples can be compared.
+  const moves = samples.filter((sample) => sample.hasMoved);
+  const newest = moves.at(-1);
+  const earlier = moves.findLast((sample) => newest && sample.at <= newest.at - TREND_MS);
+  if (earlier?.lag === undefined || newest?.lag === undefined || newest.at < Date.now() - TREND_MS) return undefined;
+  const [least, growth] = [earlier.lag, newest.lag - earlier.lag];
+  const hasShrunk = samples.some((sample) => sample.at > earlier.at && (sample.lag ?? 0) <= least);
+  if (hasShrunk || growth <= (newest.end - earlier.end) / 10) return undefined;
+  const more = group.members.length < group.partitions.length ? "members" : "partitions and members";
+  return warning(
+    `${behind}, and the lag has grown by ${count(growth)}: producers are faster than its members.`,
+    `Make the members faster, or add ${more}.`,
+  );
+};
+
+const uncommitted: Check = ({ group }) => {
+  const [first] = group.uncommitted;
+  if (!first) return undefined;
+  const [partition = 0] = first.partitions;
+  const number = sum(group.uncommitted, (some) => some.partitions.length);
+  const where =
+    number === 1
+      ? `partition ${partition} of ${first.topic}`
+      : `${count(number)} partitions, such as ${partition} of ${first.topic}`;
+  const state = `The group has committed nothing in ${where}, with ${plural(
+    sum(group.uncommitted, (some) => some.records),
+    "record",
+  )}.`;
+  const owner = group.partitions.find((one) => one.topic === first.topic && one.partition === partition)?.memberId;
+  const cause = owner
+    ? `The member ${owner} has started at the end, or has not got past its first record.`
+    : "No member reads there now.";
+  return neutral(state, `So the lag there is not known. ${cause}`);
+};
+
+const moving: Check = ({ samples }, behind) => {
+  const hasMoved = samples.some((sample) => sample.hasMoved && sample.at > Date.now() - STUCK_MS);
+  return hasMoved
+    ? neutral(`${behind}, and its members read and commit.`, "The chart shows whether they catch up.")
+    : undefined;
+};
+
+const deleted: Check = ({ group }) => {
+  const missed = sum(
+    group.partitions,
+    ({ committedOffset, logEndOffset = 0n, lag = 0n }) => logEndOffset - lag - (committedOffset ?? logEndOffset),
+  );
+  const state = `Nothing is left to read, but up to ${plural(missed, "record was", "records were")} deleted before the group read that far.`;
+  return missed > 0 ? warning(state, "If it needs all records, keep them for longer.") : undefined;
+};
+
+const onlyMarkers: Check = ({ group, partitions }) => {
+  const lag = totalLag(group);
+  if (!lag) return undefined;
+  const hasAborted = partitions.some(({ ahead }) => ahead === "aborted");
   return {
-    tone: "neutral",
-    state: `${behind}, and its members read and commit.`,
-    next: "The chart shows whether they catch up.",
+    tone: "good",
+    state: `The group has read every ${hasAborted ? "committed " : ""}record.`,
+    next: `Its lag of ${count(lag)} counts only ${hasAborted ? "aborted records and " : ""}the markers that end transactions.`,
   };
+};
+
+/** The most urgent finding about a group. */
+export function explainLag(progress: Progress): Finding {
+  const { group, partitions } = progress;
+  const behind = `The group is ${group.uncommitted.length > 0 ? "at least " : ""}${plural(totalLag(group) ?? 0, "record")} behind`;
+  const waits = partitions.some(isWaiting);
+  const causes = waits
+    ? [noMembers, rebalance, unread, held, stuck, tooSlow, uncommitted, moving]
+    : [uncommitted, deleted, onlyMarkers];
+  for (const check of [noOffsets, noLeader, beyondEnd, ...causes]) {
+    const finding = check(progress, behind);
+    if (finding) return finding;
+  }
+  if (!waits) return { tone: "good", state: "The group has read everything.", next: "There is nothing to do." };
+  const state = `${behind}. Its last commit was ${ago(lastCommit(group) ?? 0)}.`;
+  return neutral(state, `Keep this view open: within ${duration(STUCK_MS)} it shows whether the offsets move.`);
 }

@@ -1,20 +1,23 @@
-/** Reads the records of several partitions in the order of their times, forwards or backwards. */
+/** Reads the matching records of several partitions in the order of their times. The brokers search. */
 import { IsolationLevel, type Record as StoredRecord } from "../gen/common_pb.js";
-import { OffsetSpec, type PartitionData } from "../gen/consumer_pb.js";
-import { consumer } from "./api.js";
+import { OffsetSpec, RecordOutcome, type SearchResult } from "../gen/consumer_pb.js";
+import { consumer, toFailure } from "./api.js";
 import { plural, sum } from "./format.js";
+import { pause } from "./load.js";
 
-/** About this many bytes are fetched at once, over all partitions. */
-const FETCH_BYTES = 4 << 20;
-/** About this many records are fetched first. Each further fetch takes more. */
+/** About this many records are asked for first, over all partitions. Each further call takes more. */
 const FIRST_RECORDS = 100;
-/** A reader of new records skips those that are further than this from the end of their partition. */
-const MAX_LIVE_LAG = 200n;
+const MOST_RECORDS = 10_000;
+/** A reader of new records gets at most this many of a partition at once, and skips the older ones. */
+const MAX_LIVE_RECORDS = 200;
+/** The wait after the user's quota is used up, in milliseconds. */
+const THROTTLED_MS = 1000;
 
-/** A record with its partition. */
+/** A record with its partition, and with what has become of its transaction. */
 export interface Row {
   partition: number;
   record: StoredRecord;
+  outcome: RecordOutcome;
 }
 
 /** Where reading begins. */
@@ -24,67 +27,94 @@ export type Start = { from: "newest" | "oldest" } | { from: "offset" | "time"; a
 export interface Source {
   topic: string;
   partitions: number[];
+  filter: string;
   /** Whether records of open and aborted transactions are left out. */
   committedOnly: boolean;
 }
 
-/** One partition. The offsets from `low` to before `high` are not fetched yet. */
-interface Part {
+/** Offsets of a partition. Without an end, they reach to that of the partition. */
+interface Range {
   partition: number;
-  low: bigint;
-  high: bigint;
+  firstOffset: bigint;
+  endOffset?: bigint;
+}
+
+/** One partition. Its range is what is not searched yet. */
+interface Part extends Required<Range> {
   /** Where new records begin. */
-  end: bigint;
-  recordBytes: number;
-  /** The number of records that the last fetch aimed at. */
-  share: number;
-  /** Backwards: a fetch covers this many offsets for each record. It grows in the gaps of a compacted log. */
-  stride: bigint;
-  /** The fetched records. The next one is the last. */
-  fetched: StoredRecord[];
+  liveOffset: bigint;
+  /** The time of the last record that was searched. */
+  reached?: bigint;
+  /** The matches that are not returned yet. The next one is the last. */
+  found: Row[];
 }
 
 const least = (one: bigint, other: bigint): bigint => (one < other ? one : other);
 const most = (one: bigint, other: bigint): bigint => (one > other ? one : other);
+const sizeOf = (range?: Range): number => Math.max(0, Number((range?.endOffset ?? 0n) - (range?.firstOffset ?? 0n)));
 
-function recordsOf(data: PartitionData): StoredRecord[] {
-  return data.data.case === "records" ? data.data.value.records : [];
-}
-
-function isolation(source: Source): IsolationLevel {
+function isolation(source: Pick<Source, "committedOnly">): IsolationLevel {
   return source.committedOnly ? IsolationLevel.READ_COMMITTED : IsolationLevel.READ_UNCOMMITTED;
 }
 
-/** Reads one record. `undefined` if the offset has none. */
-export async function readOne(
-  topic: string,
-  partition: number,
-  offset: bigint,
+/** One step of a search. It waits while the user's quota is used up. */
+async function search(
+  source: Omit<Source, "partitions">,
+  ranges: Range[],
+  limits: { backwards?: boolean; maxRecords: number },
+  signal: AbortSignal,
+): Promise<SearchResult[]> {
+  const request = { topic: source.topic, filter: source.filter, isolationLevel: isolation(source), ranges, ...limits };
+  for (;;) {
+    try {
+      return (await consumer.search(request, { signal })).results;
+    } catch (error) {
+      if (toFailure(error).kind !== "throttled" || signal.aborted) throw error;
+      await pause(THROTTLED_MS, signal);
+    }
+  }
+}
+
+function rowsOf({ records, rest }: SearchResult): Row[] {
+  return records.flatMap(({ record, outcome }) =>
+    record && rest ? [{ partition: rest.partition, record, outcome }] : [],
+  );
+}
+
+/** Whether readers of committed records get the record. */
+export function isCommitted({ outcome }: Row): boolean {
+  return outcome !== RecordOutcome.ABORTED && outcome !== RecordOutcome.PENDING;
+}
+
+/** The first record of a range. `undefined` if it has none. */
+export async function readFirst(
+  source: Pick<Source, "topic" | "committedOnly">,
+  range: Range,
   signal: AbortSignal,
 ): Promise<Row | undefined> {
-  const answer = await consumer.fetch(
-    { partitions: [{ topic, partition, offset, maxBytes: 1 }], minBytes: 0 },
-    { signal },
-  );
-  const record = answer.partitions.flatMap(recordsOf).find((one) => one.offset === offset);
-  return record && { partition, record };
+  for (let rest: Range | undefined = range; rest; ) {
+    const [result]: SearchResult[] = await search({ ...source, filter: "" }, [rest], { maxRecords: 1 }, signal);
+    if (result?.error) throw new Error(result.error.message);
+    if (result?.records.length) return rowsOf(result)[0];
+    rest = sizeOf(result?.rest) > 0 ? result?.rest : undefined;
+  }
+  return undefined;
 }
 
 /** Reads the records that existed when it was opened, and those that arrive later. */
 export class Reader {
-  /** The number of offsets to read. */
-  readonly total: number;
+  /** The number of offsets that can be read. */
+  total: number;
   /** What could not be read, for the user. */
   readonly notes = new Set<string>();
-  /** The number of records that `next` has looked at. */
-  examined = 0;
+  /** The number of new offsets that arrived too fast to be read. */
+  skipped = 0;
   private recordsAtOnce = FIRST_RECORDS;
-  private skippedLive = 0n;
 
   private constructor(
     private readonly source: Source,
     private readonly parts: Part[],
-    private readonly isBackwards: boolean,
+    private readonly backwards: boolean,
   ) {
     this.total = this.unread;
   }
@@ -99,13 +129,12 @@ export class Reader {
     const byTime = start.from === "time" ? await list(OffsetSpec.TIMESTAMP, start.at) : [];
     const parts: Part[] = [];
     const failed: string[] = [];
-    for (const [index, { partition, offset: end, logStartOffset = 0n, logBytes = 0n, error }] of ends.entries()) {
+    for (const [index, { partition, offset: end, logStartOffset = 0n, error }] of ends.entries()) {
       const failure = error ?? byTime[index]?.error;
       const wanted = start.from === "offset" ? start.at : (byTime[index]?.offset ?? 0n);
-      const low = wanted < 0n ? end : least(most(logStartOffset, wanted), end);
-      const recordBytes = Number(logBytes) / Number(most(1n, end - logStartOffset)) + 50;
+      const firstOffset = wanted < 0n ? end : least(most(logStartOffset, wanted), end);
       if (failure) failed.push(failure.message);
-      else parts.push({ partition, low, high: end, end, recordBytes, share: 0, stride: 1n, fetched: [] });
+      else parts.push({ partition, firstOffset, endOffset: end, liveOffset: end, found: [] });
     }
     const reader = new Reader(source, parts, start.from === "newest");
     if (failed[0]) reader.notes.add(`${plural(failed.length, "partition")} cannot be read: ${failed[0]}`);
@@ -114,103 +143,95 @@ export class Reader {
 
   /** The number of offsets that `next` has not passed yet. */
   get unread(): number {
-    return sum(this.parts, (part) => Number(part.high - part.low) + part.fetched.length);
+    return sum(this.parts, (part) => sizeOf(part) + part.found.length);
   }
 
-  /** Fetches at most once, and returns up to `count` of the next records that `accepts` takes. */
-  async next(count: number, signal: AbortSignal, accepts: (record: StoredRecord) => boolean): Promise<Row[]> {
-    const isDry = (part: Part): boolean => part.fetched.length === 0 && part.low < part.high;
-    // Those that will soon be dry use the same call.
-    const isLow = (part: Part): boolean => part.fetched.length <= part.share / 2 && part.low < part.high;
-    if (this.parts.some(isDry)) await this.fetch(this.parts.filter(isLow), signal);
+  /** When a partition's next match comes at the earliest, in the order of reading. */
+  private turnOf(part: Part): number {
+    const time = part.found.at(-1)?.record.timestampMs ?? part.reached;
+    return time === undefined ? Number.NEGATIVE_INFINITY : Number(this.backwards ? -time : time);
+  }
+
+  /** The partition that has the next match, or that must be searched before that is known. */
+  private get first(): Part | undefined {
+    let first: Part | undefined;
+    for (const part of this.parts) {
+      if (part.found.length + sizeOf(part) > 0 && (!first || this.turnOf(part) < this.turnOf(first))) first = part;
+    }
+    return first;
+  }
+
+  /** Searches at most once, and returns up to `count` of the next matches. */
+  async next(count: number, signal: AbortSignal): Promise<Row[]> {
+    if (this.first?.found.length === 0) await this.searchOn(signal);
     const rows: Row[] = [];
-    // A partition without a fetched record may have the next one.
-    if (this.parts.some(isDry)) return rows;
-    const time = (part: Part): bigint => (part.fetched.at(-1)?.timestampMs ?? 0n) * (this.isBackwards ? -1n : 1n);
     while (rows.length < count) {
-      let first: Part | undefined;
-      for (const part of this.parts) if (part.fetched.length > 0 && (!first || time(part) < time(first))) first = part;
-      const record = first?.fetched.pop();
-      if (!first || !record) break;
-      this.examined++;
-      if (accepts(record)) rows.push({ partition: first.partition, record });
-      if (isDry(first)) break;
+      const row = this.first?.found.pop();
+      if (!row) break;
+      rows.push(row);
     }
     return rows;
   }
 
-  /** Fetches the next piece of each of these partitions. */
-  private async fetch(parts: Part[], signal: AbortSignal): Promise<void> {
-    const shares = this.parts.filter((part) => part.low < part.high).length;
-    const pieces = parts.map((part) => {
-      part.share = Math.ceil(Math.min(this.recordsAtOnce, FETCH_BYTES / part.recordBytes) / shares);
-      const size = least(BigInt(part.share) * part.stride, part.high - part.low);
-      const from = this.isBackwards ? part.high - size : part.low;
-      return { part, from, at: from, to: from + size, records: [] as StoredRecord[] };
-    });
-    const isTooFull = ({ part, records }: (typeof pieces)[0]): boolean => records.length > part.share;
-    for (let open = pieces; open.length > 0; open = open.filter((piece) => piece.at < piece.to && !isTooFull(piece))) {
-      const partitions = open.map(({ part, at, to }) => {
-        const maxBytes = Math.min(
-          Math.ceil(Math.min(Number(to - at), part.share) * part.recordBytes * 2) + 16_384,
-          FETCH_BYTES,
-        );
-        return { topic: this.source.topic, partition: part.partition, offset: at, maxBytes };
-      });
-      const request = { partitions, minBytes: 0, maxBytes: FETCH_BYTES, isolationLevel: isolation(this.source) };
-      const answers = new Map(
-        (await consumer.fetch(request, { signal })).partitions.map((one) => [one.partition, one]),
-      );
-      let hasMoved = false;
-      for (const piece of open) {
-        const data = answers.get(piece.part.partition);
-        if (!data) continue;
-        if (data.error) throw new Error(data.error.message);
-        piece.records = piece.records.concat(
-          recordsOf(data).filter(({ offset }) => offset >= piece.at && offset < piece.to),
-        );
-        hasMoved ||= data.nextOffset > piece.at;
-        piece.at = recordsOf(data).find(({ offset }) => offset >= piece.to)?.offset ?? most(piece.at, data.nextOffset);
+  /** Searches the partitions that have few matches left. */
+  private async searchOn(signal: AbortSignal): Promise<void> {
+    const open = this.parts.filter((part) => sizeOf(part) > 0);
+    const maxRecords = Math.ceil(this.recordsAtOnce / open.length);
+    // A broker that runs out of time has searched the first ones.
+    const parts = open.filter((part) => part.found.length <= maxRecords / 2);
+    parts.sort((one, other) => one.found.length - other.found.length || this.turnOf(one) - this.turnOf(other) || 0);
+    const results = await search(this.source, parts, { backwards: this.backwards, maxRecords }, signal);
+    for (const [index, result] of results.entries()) {
+      const [part, { rest, error, deletedOffsets }] = [parts[index], result];
+      if (!part || rest?.endOffset === undefined) continue;
+      if ((result.endOffset ?? part.endOffset) < part.endOffset) {
+        this.notes.add(`Partition ${part.partition} now ends earlier than before. Press Refresh.`);
       }
-      if (!hasMoved) throw new Error("The topic has changed since this view was opened. Press Refresh.");
-    }
-    // Only now, so that a fetch that was stopped can be repeated.
-    for (const piece of pieces) {
-      const { part, from, at, records } = piece;
-      if (isTooFull(piece)) {
-        part.stride = most(1n, part.stride / 8n);
-      } else if (this.isBackwards) {
-        [part.fetched, part.high] = [records.concat(part.fetched), from];
-        if (records.length < part.share / 4) part.stride *= 2n;
-      } else {
-        [part.fetched, part.low] = [records.reverse().concat(part.fetched), least(at, part.high)];
+      [part.firstOffset, part.endOffset] = [rest.firstOffset, rest.endOffset];
+      part.found = rowsOf(result).reverse().concat(part.found);
+      part.reached = result.reachedTimestampMs ?? part.reached;
+      this.total -= Number(deletedOffsets);
+      if (deletedOffsets > 0n) this.notes.add("The oldest records were deleted before they were read.");
+      if (error) {
+        this.notes.add(`The rest of partition ${part.partition} cannot be read: ${error.message}`);
+        this.total -= sizeOf(part);
+        part.firstOffset = part.endOffset;
       }
     }
-    this.recordsAtOnce = Math.min(this.recordsAtOnce * 2, 20_000);
+    this.recordsAtOnce = Math.min(this.recordsAtOnce * 2, MOST_RECORDS);
   }
 
-  /** Waits a few seconds for records after those that it has returned. Returns the newest first. */
+  /** The matches after those that it has returned, the newest first. */
   async arrivals(signal: AbortSignal): Promise<Row[]> {
-    const partitions = this.parts.map(({ partition, end }) => ({ topic: this.source.topic, partition, offset: end }));
-    const request = { partitions, maxWaitMs: 5000, maxBytes: FETCH_BYTES, isolationLevel: isolation(this.source) };
-    const answers = new Map((await consumer.fetch(request, { signal })).partitions.map((one) => [one.partition, one]));
-    const failure = [...answers.values()].find((data) => data.error)?.error;
-    if (failure && [...answers.values()].every((data) => data.error)) throw new Error(failure.message);
-    const rows = this.parts.flatMap((part) => {
-      const data = answers.get(part.partition);
-      if (data?.error) this.notes.add(`Partition ${part.partition} has failed: ${data.error.message}`);
-      if (!data || data.error) return [];
-      const records = recordsOf(data).filter(({ offset }) => offset >= part.end);
-      const readable = this.source.committedOnly ? data.lastStableOffset : data.highWatermark;
-      part.end = most(data.nextOffset, readable - MAX_LIVE_LAG);
-      this.skippedLive += part.end - data.nextOffset;
-      return records.map((record) => ({ partition: part.partition, record })).reverse();
+    if (this.parts.length === 0) return [];
+    const ranges = this.parts.map(({ partition, liveOffset }) => ({ partition, firstOffset: liveOffset }));
+    const results = await search(this.source, ranges, { backwards: true, maxRecords: MAX_LIVE_RECORDS }, signal);
+    if (results.every((result) => result.error)) throw new Error(results[0]?.error?.message);
+    const rows = results.flatMap((result, index) => {
+      const part = this.parts[index];
+      if (result.error) this.notes.add(`Partition ${part?.partition} has failed: ${result.error.message}`);
+      if (!part || result.error || result.endOffset === undefined) return [];
+      part.liveOffset = most(part.liveOffset, result.endOffset);
+      this.skipped += sizeOf(result.rest) + Number(result.deletedOffsets);
+      return rowsOf(result);
     });
     return rows.sort((one, other) => Number((other.record.timestampMs ?? 0n) - (one.record.timestampMs ?? 0n)));
   }
 
-  /** The number of new records that arrived too fast to be fetched. */
-  get skipped(): number {
-    return Number(this.skippedLive);
+  /** Reads these rows again, and some between them, to learn what has become of their transactions. */
+  async readAgain(rows: Row[], signal: AbortSignal): Promise<Row[]> {
+    const ranges = new Map<number, Required<Range>>();
+    for (const {
+      partition,
+      record: { offset },
+    } of rows) {
+      const { firstOffset = offset, endOffset = 0n } = ranges.get(partition) ?? {};
+      ranges.set(partition, {
+        partition,
+        firstOffset: least(firstOffset, offset),
+        endOffset: most(endOffset, offset + 1n),
+      });
+    }
+    return (await search(this.source, [...ranges.values()], { maxRecords: rows.length }, signal)).flatMap(rowsOf);
   }
 }

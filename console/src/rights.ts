@@ -30,6 +30,15 @@ export function onCluster(operation: AccessOperation): Right {
   return { operation, resourceType: ResourceType.CLUSTER, resourceName: "" };
 }
 
+/** The right to change users, rules and quotas. The broker also checks that a change stays within the user's own rights. */
+export const MANAGE_ACCESS = onCluster(AccessOperation.ALTER);
+
+/** The principal that a user means: `bob` is `user:bob`. */
+export function principalOf(typed: string = ""): string {
+  const name = typed.trim();
+  return name.includes(":") || name === "*" ? name : `user:${name}`;
+}
+
 /** `alter-configs`, as the command line writes it. */
 export function operationName(operation: AccessOperation): string {
   return (AccessOperation[operation] ?? "unknown").toLowerCase().replaceAll("_", "-");

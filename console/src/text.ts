@@ -34,17 +34,55 @@ export function toBytes(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-function hex(data: Uint8Array): string {
+/** Bytes as pairs of hexadecimal digits. */
+export function toHex(data: Uint8Array): string {
   return Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }
 
-/** The start of a key or value, in one line. */
-export function preview(data: Uint8Array, most: number): string {
-  const text = toAnyText(data, most);
-  // The cut may be inside of the last character.
-  const isBinary = (data.length > most ? text.slice(0, -1) : text).includes("\ufffd");
-  if (isBinary) return hex(data.subarray(0, 16)) + (data.length > 16 ? " …" : "");
-  return visible(text.replace(/\s*\n\s*/g, " ")) + (data.length > most ? "…" : "");
+/** The bytes that pairs of hexadecimal digits name. `undefined` if the text is something else. */
+export function fromHex(text: string): Uint8Array | undefined {
+  const groups = text.trim().replace(/^0x/, "").split(/\s+/);
+  if (groups.some((group) => group.length % 2 > 0 || /[^0-9a-f]/i.test(group))) return undefined;
+  return Uint8Array.from(groups.join("").match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
+}
+
+/** Whether the first bytes look like anything but text. The broker's filter decides in the same way. */
+export function isBinary(data: Uint8Array, most: number): boolean {
+  const start = data.subarray(0, most);
+  try {
+    // The cut may be inside of the last character.
+    new TextDecoder("utf-8", { fatal: true }).decode(start, { stream: data.length > most });
+    return start.some((byte) => byte < 7);
+  } catch {
+    return true;
+  }
+}
+
+/** How a key or value is shown. Numbers are big-endian, as Kafka's serializers write them. */
+export type Style = "Text" | "Hex" | "Integer" | "Float";
+
+/** The bytes as a number. `undefined` if no such number has their length. */
+export function toNumber(data: Uint8Array, style: Style): string | undefined {
+  const view = new DataView(data.buffer, data.byteOffset, data.length);
+  if (style === "Integer" && [1, 2, 4, 8].includes(data.length)) {
+    return `${BigInt.asIntN(8 * data.length, BigInt(`0x${toHex(data).replaceAll(" ", "")}`))}`;
+  }
+  if (style !== "Float" || ![4, 8].includes(data.length)) return undefined;
+  const exact = data.length === 4 ? view.getFloat32(0) : view.getFloat64(0);
+  // The fewest digits that name the same number of 4 bytes.
+  const rounded =
+    data.length === 4 ? [1, 2, 3, 4, 5, 6, 7, 8, 9].map((digits) => Number(exact.toPrecision(digits))) : [];
+  return `${rounded.find((one) => Math.fround(one) === exact) ?? exact}`.replace(/^-?\d+$/, "$&.0");
+}
+
+/** The start of a key or value, in one line. Without a style, or if it does not fit, the bytes decide. */
+export function preview(data: Uint8Array, most: number, style?: Style): string {
+  const number = style && toNumber(data, style);
+  if (number) return number;
+  const more = (shown: number): string => (data.length > shown ? "…" : "");
+  if (style === "Hex" || (style !== "Text" && isBinary(data, most)))
+    return toHex(data.subarray(0, most / 3)) + more(most / 3);
+  return visible(toAnyText(data, most).replace(/\s*\n\s*/g, " ")) + more(most);
 }
 
 /** The first bytes in lines of 16: position, hexadecimal digits and ASCII. */
@@ -53,7 +91,7 @@ export function hexDump(data: Uint8Array, most: number): string {
   for (let at = 0; at < Math.min(data.length, most); at += 16) {
     const line = data.subarray(at, at + 16);
     const ascii = Array.from(line, (byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : "."));
-    lines.push(`${at.toString(16).padStart(6, "0")}  ${hex(line).padEnd(47)}  ${ascii.join("")}`);
+    lines.push(`${at.toString(16).padStart(6, "0")}  ${toHex(line).padEnd(47)}  ${ascii.join("")}`);
   }
   return lines.join("\n");
 }
@@ -75,6 +113,15 @@ export interface Token {
   text: string;
 }
 
+/** A string of JSON with the letters that `\u00fc` and the like stand for. Quotes and controls stay escaped. */
+function readable(string: string): string {
+  const unescaped = string.replace(/\\(?:u([0-9a-f]{4})|.)/gi, (all, digits?: string) => {
+    const sign = digits ? String.fromCharCode(Number.parseInt(digits, 16)) : '"';
+    return sign < " " || sign === '"' || sign === "\\" ? all : sign;
+  });
+  return visible(unescaped);
+}
+
 /** Deeper levels are not indented further. */
 const MAX_DEPTH = 20;
 
@@ -87,8 +134,8 @@ export function indentJson(start: string): Token[] {
   for (const [all, string, colon, empty, opens, closes, comma] of start.matchAll(pieces)) {
     if (opens) depth++;
     if (closes) depth--;
-    if (string && colon) tokens.push({ kind: "key", text: visible(string) }, { text: ": " });
-    else if (string) tokens.push({ kind: "string", text: visible(string) });
+    if (string && colon) tokens.push({ kind: "key", text: readable(string) }, { text: ": " });
+    else if (string) tokens.push({ kind: "string", text: readable(string) });
     else if (empty) tokens.push({ text: empty.replace(/\s/g, "") });
     else if (opens || comma) tokens.push({ text: all + newLine() });
     else if (closes) tokens.push({ text: newLine() + all });

@@ -9,19 +9,21 @@ const INTERVAL_MS = 2000;
 /** The number of rates that a chart shows: five minutes. */
 const KEPT = 150;
 
-/** Traffic per second. */
+/** Traffic per second. It is not known while a broker does not answer. */
 export interface Rates {
   at: number;
-  recordsIn: number;
-  bytesIn: number;
-  recordsOut: number;
-  bytesOut: number;
+  recordsIn?: number;
+  bytesIn?: number;
+  recordsOut?: number;
+  bytesOut?: number;
 }
 
 /** A topic, or all topics, on all brokers. */
 export interface Figures {
   logBytes: number;
   offsets: number;
+  /** The number of partitions that these sums count. */
+  partitions: number;
   /** Oldest first. Empty until the second report. */
   rates: Rates[];
 }
@@ -42,7 +44,9 @@ function find(broker: BrokerUsage | undefined, topic: string): Usage | undefined
 
 function figuresOf(topic: string, at: number, brokers: BrokerUsage[], last: Report | undefined): Figures {
   const rates = last?.figures.get(topic)?.rates.slice(1 - KEPT) ?? [];
-  if (last) {
+  if (last && [...brokers, ...last.brokers].some((broker) => broker.error)) {
+    rates.push({ at });
+  } else if (last) {
     const rate = (counter: Exclude<keyof Rates, "at">): number =>
       sum(brokers, (broker) => {
         const earlier = last.brokers.find((one) => one.brokerId === broker.brokerId);
@@ -57,6 +61,7 @@ function figuresOf(topic: string, at: number, brokers: BrokerUsage[], last: Repo
   return {
     logBytes: sum(brokers, (broker) => find(broker, topic)?.logBytes),
     offsets: sum(brokers, (broker) => find(broker, topic)?.offsets),
+    partitions: sum(brokers, (broker) => find(broker, topic)?.ledPartitions),
     rates,
   };
 }

@@ -1,6 +1,7 @@
 // What the tests share. scripts/check-console starts the clusters and sets the variables.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
+import { setTimeout } from "node:timers/promises";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
@@ -14,7 +15,15 @@ function cluster(name) {
       stdio: "pipe",
       maxBuffer: 1 << 26,
     });
-  return { url: process.env[`${name}_URL`], flags, run };
+  // Writes lines in a transaction that stays open. Its id is the topic's name.
+  const begin = async (topic, lines) => {
+    const command = `produce ${topic} --transactional-id ${topic} --transaction-ms 100000 --transaction-timeout-ms 200000`;
+    const producer = spawn(process.env.PROGRAM, [...flags, ...command.split(" ")]);
+    producer.stdin.write(lines);
+    await until(() => run(`consume ${topic} --tail 1 --until-end`).includes(lines));
+    return producer;
+  };
+  return { url: process.env[`${name}_URL`], flags, run, begin };
 }
 
 export const open = cluster("OPEN");
@@ -22,9 +31,20 @@ export const secured = cluster("SECURED");
 // Two brokers that copy slowly.
 export const pair = cluster("PAIR");
 
-// No name but other.test resolves, and that is this machine.
-const args = ["--host-resolver-rules=MAP other.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
-export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
+// Only the names under .test resolve, and they are this machine.
+const RULES = "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";
+export const launch = (...flags) => chromium.launch({ executablePath: process.env.CHROMIUM, args: [RULES, ...flags] });
+export const browser = await launch();
+
+export const button = (place, name) => place.getByRole("button", { name, exact: true });
+export const link = (place, name) => place.getByRole("link", { name, exact: true });
+
+// Waits until the condition holds.
+export async function until(condition) {
+  for (const deadline = Date.now() + 60_000; !(await condition()); await setTimeout(100)) {
+    assert.ok(Date.now() < deadline, `never: ${condition}`);
+  }
+}
 
 // Runs `steps` in a new page. An error in the browser's console, a dialog of the browser or a request to another host fails.
 export async function visit({ url }, link, steps) {

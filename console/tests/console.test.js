@@ -3,13 +3,11 @@ import { spawn } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { after, test } from "node:test";
-import { audit, browser, keyboardOf, mouse, open, pair, secured, sees, visit } from "./browser.js";
+import { audit, browser, button, keyboardOf, link, mouse, open, pair, secured, sees, visit } from "./browser.js";
 
 after(() => browser.close());
 
 const PASSWORD = await readFile(process.env.PASSWORD_FILE, "utf8");
-const button = (place, name) => place.getByRole("button", { name, exact: true });
-const link = (place, name) => place.getByRole("link", { name, exact: true });
 const section = (page, name) => link(page.getByRole("navigation", { name: "Main" }), name);
 const values = (page) => page.locator(".messages .row-link");
 const lines = (from, to) => Array.from({ length: to - from }, (_, index) => `record ${from + index}\n`).join("");
@@ -126,6 +124,51 @@ test("an administrator learns by which rule a user may read a topic", () =>
     }
     await sees(page.getByRole("region", { name: "List of users" }), "user:alice");
     await audit(page);
+  }));
+
+test("users, rules and quotas are changed within the user's rights, and an ended login says why", () =>
+  visit(secured, "access", async (page) => {
+    const dialog = page.getByRole("dialog");
+    const submit = async (fields, label, outcome) => {
+      for (const [name, text] of Object.entries(fields)) await dialog.getByLabel(name).fill(text);
+      await audit(page);
+      await button(dialog, label).click();
+      await sees(page, outcome);
+    };
+    secured.run(`user create manager --password-file ${process.env.PASSWORD_FILE}`);
+    secured.run("acl add manager alter cluster");
+    secured.run("acl add manager read,write team-*");
+    await logIn(page, "manager", PASSWORD);
+    await button(page, "Create user").click();
+    await submit({ Name: "dora", "New password": PASSWORD }, "Create", "Created user:dora.");
+    await button(page, "Add rule").click();
+    await submit({ Who: "dora", "Its name": "salaries" }, "Save", "Ask an administrator");
+    await dialog.getByLabel("begin with").check();
+    await submit({ "Its name": "team-" }, "Save", "Saved the rule: allow user:dora");
+    await page.getByRole("button", { name: /^Edit allow user:dora/ }).click();
+    await dialog.getByLabel("Operation").selectOption("write");
+    await submit({}, "Save", "Saved the rule: allow user:dora “write”");
+    assert.deepEqual(secured.run("acl list").match(/dora.*/g).length, 1);
+    await page.getByRole("button", { name: /^Remove allow user:dora “write”/ }).click();
+    await submit({}, "Remove", "Removed 1 rule.");
+    await button(page, "Roles user:dora").click();
+    await submit({ Roles: "team" }, "Save", "Saved the roles");
+    await button(page, "Set quota").click();
+    await submit({ Who: "dora", "Calls per second": "25" }, "Save", "Saved the quota");
+    assert.match(secured.run("quota list"), /dora.*25/);
+    await button(page, "Password user:dora").click();
+    await submit({ "New password": `${PASSWORD}!` }, "Save", "Set the password");
+    await button(page, "Delete user:dora").click();
+    await submit({}, "Delete", "Deleted the password");
+    assert.doesNotMatch(secured.run("user list"), /dora/);
+
+    secured.run("user delete manager");
+    await section(page, "Topics").click();
+    await sees(page, "It was ended before its time");
+    await button(page, "Use a token instead").click();
+    await page.getByLabel("Token").fill(secured.run("token create alice --expires-in 8s").trim());
+    await button(page, "Log in").click();
+    await sees(page, /It has expired at|it has expired/);
   }));
 
 test("records are listed from each start, searched, and followed with a pause", () =>
@@ -271,12 +314,22 @@ test("the overview names a stopped broker and its partitions", () =>
     pair.run("topic create copied --partitions 1 --replication-factor 2");
     pair.run("topic create alone --partitions 1 --replication-factor 1");
     pair.run("topic reassign alone --replicas 2 --wait");
+    pair.run("group reset-offsets blind --topic alone --to-earliest --execute");
+    await page.goto(`${pair.url}/#/groups/blind`);
+    await sees(page, "The group has read everything.");
+    await section(page, "Overview").click();
     process.kill(Number(process.env.PAIR_SECOND_PID), "SIGKILL");
     await sees(page, "Broker 2 is down, and 1 partition is offline.");
     const partitions = page.getByRole("region", { name: "List of partitions" });
     await sees(partitions.getByRole("row", { name: /alone/ }), "Offline");
     await sees(partitions.getByRole("row", { name: /copied/ }), "Under-replicated");
     await audit(page);
+    await page.goto(`${pair.url}/#/topics/alone?tab=partitions`);
+    await sees(page.locator(".stats div", { hasText: "Records" }), "Unknown");
+    await sees(page.getByRole("row", { name: /Offline/ }), "Unknown");
+    await page.goto(`${pair.url}/#/groups/blind`);
+    await sees(page, "The lag is not known, because the leader of a partition does not answer.");
+    await sees(page.locator(".chart"), "unknown");
   }));
 
 test("the list of topics has pages and a search", () =>

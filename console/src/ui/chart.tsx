@@ -8,7 +8,8 @@ const MIN_SPAN_MS = 30_000;
 interface ChartProps<T> {
   /** Oldest first. */
   samples: T[];
-  lines: [label: string, of: (sample: T) => number][];
+  /** A value that is not known leaves a gap. */
+  lines: [label: string, of: (sample: T) => number | undefined][];
   format: (value: number) => string;
   /** 1024 for bytes, so that the scale has round sizes. */
   base?: number;
@@ -21,18 +22,29 @@ function roundUp(value: number, base: number): number {
   return ([1, 2, 4, 6, 8, 10].find((step) => step * power * unit >= value) ?? 10) * power * unit;
 }
 
+/** The samples with a value, divided at those without one. */
+function knownRuns<T>(samples: T[], of: (sample: T) => number | undefined): T[][] {
+  const runs: T[][] = [[]];
+  for (const sample of samples) {
+    if (of(sample) === undefined) runs.push([]);
+    else runs.at(-1)?.push(sample);
+  }
+  return runs.filter((run) => run.length > 0);
+}
+
 /** Draws one or two lines. The legend has their newest values. */
 export function Chart<T extends { at: number }>({ samples, lines, format, base = 1000 }: ChartProps<T>): JSX.Element {
   const [first, last] = [samples[0], samples.at(-1)];
   const span = Math.max(MIN_SPAN_MS, (last?.at ?? 0) - (first?.at ?? 0));
-  const top = roundUp(Math.max(2, ...lines.flatMap(([, of]) => samples.map(of))), base);
+  const top = roundUp(Math.max(2, ...lines.flatMap(([, of]) => samples.map((sample) => of(sample) ?? 0))), base);
   const x = (sample: T): number => 100 - (100 * ((last?.at ?? 0) - sample.at)) / span;
+  const newest = (value?: number): string => (value === undefined ? "unknown" : format(value));
   return (
     <figure class="chart">
       <figcaption>
         {lines.map(([label, of], index) => (
           <span key={label} class={`series-${index}`}>
-            {label} <strong>{last ? format(of(last)) : "…"}</strong>
+            {label} <strong>{last ? newest(of(last)) : "…"}</strong>
           </span>
         ))}
       </figcaption>
@@ -44,16 +56,19 @@ export function Chart<T extends { at: number }>({ samples, lines, format, base =
         </div>
         <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
           <path class="grid" d="M0 0H100M0 50H100M0 100H100" />
-          {first &&
-            lines.map(([label, of], index) => {
-              const path = `M${samples.map((sample) => `${x(sample)} ${100 - (100 * of(sample)) / top}`).join("L")}h0`;
-              return (
-                <g key={label} class={`series-${index}`}>
-                  <path class="area" d={`${path}V100H${x(first)}Z`} />
-                  <path class="line" d={path} />
-                </g>
-              );
-            })}
+          {lines.map(([label, of], index) => {
+            const y = (sample: T): number => 100 - (100 * (of(sample) ?? 0)) / top;
+            const runs = knownRuns(samples, of).map((run) => ({
+              line: `M${run.map((sample) => `${x(sample)} ${y(sample)}`).join("L")}h0`,
+              left: Math.min(...run.map(x)),
+            }));
+            return (
+              <g key={label} class={`series-${index}`}>
+                <path class="area" d={runs.map(({ line, left }) => `${line}V100H${left}Z`).join("")} />
+                <path class="line" d={runs.map(({ line }) => line).join("")} />
+              </g>
+            );
+          })}
         </svg>
         <div class="times">
           <span>{duration(span)} ago</span>

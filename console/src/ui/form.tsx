@@ -44,6 +44,12 @@ export function Opener({ label, subject, kind, dialog, missing }: OpenerProps & 
   );
 }
 
+/** Makes `Opener`s for the rows of a table, which all need one right. */
+export function useActions(needs: Right): (props: OpenerProps) => JSX.Element {
+  const missing = useMay(needs) === false ? needs : undefined;
+  return (props) => <Opener kind="small" {...props} missing={missing} />;
+}
+
 /** An `Opener` for something that needs a right. */
 export function Action({ needs, ...opener }: OpenerProps & { needs: Right }): JSX.Element {
   return <Opener {...opener} missing={useMay(needs) === false ? needs : undefined} />;
@@ -157,6 +163,16 @@ export function Field({
       </label>
       {hint && <small>{hint}</small>}
     </div>
+  );
+}
+
+/** A check box with its label. */
+export function Tick({ name, label, isOn }: { name: string; label: string; isOn?: boolean }): JSX.Element {
+  return (
+    <label class="tick">
+      <input type="checkbox" name={name} defaultChecked={isOn} />
+      {label}
+    </label>
   );
 }
 

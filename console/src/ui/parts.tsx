@@ -112,9 +112,33 @@ export function Empty({ title, children }: WithChildren & { title: string }): JS
   );
 }
 
-/** A value that does not exist or is not known. */
+/** A value that does not exist. */
 export function None({ children = "–" }: WithChildren): JSX.Element {
   return <span class="muted">{children}</span>;
+}
+
+/** A figure that is not known. */
+export function Unknown(): JSX.Element {
+  return <None>Unknown</None>;
+}
+
+/** A sum. If it lacks some of its parts, it is a lower bound, and 0 says nothing. */
+export function Sum({
+  value,
+  isPartial,
+  format,
+}: {
+  value?: number;
+  isPartial: boolean;
+  format: (value: number) => string;
+}): JSX.Element {
+  if (value === undefined || (isPartial && value === 0)) return <Unknown />;
+  return (
+    <span>
+      {isPartial && <small>at least </small>}
+      {format(value)}
+    </span>
+  );
 }
 
 /** The time since then. The exact time appears under the pointer. */
@@ -122,22 +146,11 @@ export function Ago({ ms }: { ms: number | bigint | undefined }): JSX.Element {
   return ms === undefined ? <None /> : <time title={exactTime(ms)}>{ago(ms)}</time>;
 }
 
-const ADVICE: Record<Failure["kind"], string> = {
-  refused: "Ask an administrator for this right.",
-  missing: "It may have been deleted.",
-  unreachable: "Check that it runs, and that a forwarded port is still open.",
-  other: "",
-};
-
 /** A failure, with advice. */
 export function Failed({ failure }: { failure: Failure }): JSX.Element {
   return (
     <div role="alert">
-      <Banner
-        tone={failure.kind === "refused" ? "neutral" : "bad"}
-        state={failure.message}
-        next={ADVICE[failure.kind]}
-      />
+      <Banner tone={failure.kind === "refused" ? "neutral" : "bad"} state={failure.message} next={failure.advice} />
     </div>
   );
 }

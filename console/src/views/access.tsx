@@ -1,35 +1,17 @@
-/** Users, roles and rules, and the question who may do what. */
+/** Users, rules and quotas, and the question who may do what. */
 import type { JSX } from "preact";
 import { useContext, useState } from "preact/hooks";
-import {
-  AccessOperation,
-  type AccessRule,
-  type CheckAccessResponse,
-  PatternType,
-  ResourceType,
-} from "../../gen/access_pb.js";
+import { AccessOperation, type CheckAccessResponse, ResourceType } from "../../gen/access_pb.js";
 import { access } from "../api.js";
 import { useLoad } from "../load.js";
-import { Caller, describeRight, onCluster, operationName, resourceKind, useMay } from "../rights.js";
+import { Caller, describeRight, onCluster, operationName, principalOf, resourceKind, useMay } from "../rights.js";
 import { href, type Params, setParams } from "../route.js";
 import { Field, Form, type Values } from "../ui/form.js";
-import { Ago, Badge, Banner, Card, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
-import { type Column, Search, Table } from "../ui/table.js";
-
-const { READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS, OPERATE } = AccessOperation;
-const OPERATIONS = [READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS, OPERATE];
-const KINDS = [ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID, ResourceType.CLUSTER];
-
-function resourceText({ resourceType, patternType, resourceName }: AccessRule): string {
-  const kind = resourceKind(resourceType);
-  if (resourceType === ResourceType.CLUSTER) return "the cluster";
-  if (patternType === PatternType.PREFIXED) return `every ${kind} that begins with ${resourceName}`;
-  return resourceName === "*" ? `every ${kind}` : `the ${kind} ${resourceName}`;
-}
-
-function ruleText(rule: AccessRule): string {
-  return `${rule.deny ? "deny" : "allow"} ${rule.principal} “${operationName(rule.operation)}” on ${resourceText(rule)}`;
-}
+import { Banner, Card, Empty, Loaded, Page } from "../ui/parts.js";
+import { Search } from "../ui/table.js";
+import { Quotas } from "./quotas.js";
+import { KINDS, OPERATIONS, Rules, ruleText } from "./rules.js";
+import { Users } from "./users.js";
 
 function reason({ isSuperUser, rule }: CheckAccessResponse): string {
   if (isSuperUser) return "It is a super user, so no rule applies.";
@@ -40,9 +22,9 @@ function reason({ isSuperUser, rule }: CheckAccessResponse): string {
 function Question({ params, own }: { params: Params; own: string }): JSX.Element {
   const { who = own, may = "read", kind = "topic", name = "" } = params;
   const [typed, setTyped] = useState<Values>({});
-  const principal = who.includes(":") ? who : `user:${who}`;
+  const principal = principalOf(who);
   const resourceType = KINDS.find((one) => resourceKind(one) === kind) ?? ResourceType.TOPIC;
-  const operation = OPERATIONS.find((one) => operationName(one) === may) ?? READ;
+  const operation = OPERATIONS.find((one) => operationName(one) === may) ?? AccessOperation.READ;
   const right = { operation, resourceType, resourceName: resourceType === ResourceType.CLUSTER ? "" : name };
   const answer = useLoad(
     JSON.stringify([principal, right, params.may]),
@@ -91,100 +73,12 @@ function Question({ params, own }: { params: Params; own: string }): JSX.Element
   );
 }
 
-const RULE_COLUMNS: Column<AccessRule>[] = [
-  [
-    "Who",
-    (rule) => (
-      <strong>
-        <Name text={rule.principal} />
-      </strong>
-    ),
-    "name",
-  ],
-  ["Effect", (rule) => (rule.deny ? <Badge tone="bad">Deny</Badge> : <Badge tone="good">Allow</Badge>)],
-  ["Operation", (rule) => operationName(rule.operation)],
-  ["On", (rule) => <Name text={resourceText(rule)} />, "prose"],
-];
-
-function UsersAndRules({ filter }: { filter: string }): JSX.Element {
-  const all = useLoad(
-    "access",
-    async (call) => {
-      const [{ users }, { members }, { rules }, { tokens }] = await Promise.all([
-        access.listUsers({}, call),
-        access.listRoles({}, call),
-        access.listAccessRules({}, call),
-        access.listTokens({}, call),
-      ]);
-      const principals = [...new Set([...users, ...members, ...tokens].map((one) => one.principal))].sort();
-      return { principals, users, members, rules, tokens };
-    },
-    10_000,
-  );
-  const matches = (text: string): boolean => text.toLowerCase().includes(filter.toLowerCase());
-  return (
-    <Loaded from={all}>
-      {({ principals, users, members, rules, tokens }) => {
-        const roles = (who: string): string =>
-          members.flatMap((one) => (one.principal === who ? [one.role] : [])).join(", ");
-        const columns: Column<string>[] = [
-          [
-            "User",
-            (who) => (
-              <strong>
-                <Name text={who} />
-              </strong>
-            ),
-            "name",
-          ],
-          ["Roles", (who) => (roles(who) ? <Name text={roles(who)} /> : <None />), "name"],
-          ["Password set", (who) => <Ago ms={users.find((one) => one.principal === who)?.passwordSetAtMs} />, "number"],
-          ["Tokens", (who) => tokens.filter((one) => one.principal === who && !one.isLogin).length, "number"],
-        ];
-        return (
-          <>
-            <div class="toolbar bare">
-              <Search label="Search users and rules" value={filter} />
-            </div>
-            <Card title="Users">
-              <Table
-                label="List of users"
-                rows={principals.filter(matches)}
-                columns={columns}
-                keyOf={(who) => who}
-                firstRows={20}
-                empty={
-                  <Empty title="No user.">
-                    Create one: <code>thalweg user create NAME</code>
-                  </Empty>
-                }
-              />
-            </Card>
-            <Card title="Rules">
-              <Table
-                label="List of rules"
-                rows={rules.filter((rule) => matches(ruleText(rule)))}
-                columns={RULE_COLUMNS}
-                keyOf={ruleText}
-                empty={
-                  <Empty title="No rule.">
-                    Add one: <code>thalweg acl add USER read TOPIC</code>
-                  </Empty>
-                }
-              />
-            </Card>
-          </>
-        );
-      }}
-    </Loaded>
-  );
-}
-
 /** The view of access control. */
 export function Access({ params }: { params: Params }): JSX.Element {
   const own = useContext(Caller)?.principal;
-  const right = onCluster(DESCRIBE);
+  const right = onCluster(AccessOperation.DESCRIBE);
   const mayList = useMay(right);
+  const matches = (text: string): boolean => text.toLowerCase().includes(params.q?.toLowerCase() ?? "");
   const login = <a href={href(["login"])}>log in</a>;
   if (!own) {
     return (
@@ -203,7 +97,16 @@ export function Access({ params }: { params: Params }): JSX.Element {
       <Card title="Check a right">
         <Question params={params} own={own} />
       </Card>
-      {mayList && <UsersAndRules filter={params.q ?? ""} />}
+      {mayList && (
+        <>
+          <div class="toolbar bare">
+            <Search label="Search users and rules" value={params.q ?? ""} />
+          </div>
+          <Users matches={matches} />
+          <Rules matches={matches} />
+          <Quotas matches={matches} />
+        </>
+      )}
       {mayList === false && (
         <Banner
           tone="neutral"

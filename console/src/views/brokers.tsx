@@ -11,7 +11,7 @@ import { useLoad } from "../load.js";
 import { describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Badge, Banner, Bar, Card, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
+import { Badge, Banner, Bar, Card, Empty, Loaded, Name, None, Page, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { type Report, useClusterUsage } from "../usage.js";
 
@@ -50,12 +50,14 @@ function Disks({ own }: { own?: DescribeBrokerResponse }): JSX.Element {
         const used = 1 - Number(availableBytes) / Number(capacityBytes);
         return (
           <div key={id} class="with-bar" title={failure || path}>
-            {failure ? (
-              <Badge tone="bad">Failed</Badge>
-            ) : (
-              <Bar share={used} tone={used > 0.9 ? "bad" : "neutral"} label="Used space" />
+            {failure && <Badge tone="bad">Failed</Badge>}
+            {!failure && capacityBytes === 0n && <Unknown />}
+            {!failure && capacityBytes > 0n && (
+              <>
+                <Bar share={used} tone={used > 0.9 ? "bad" : "neutral"} label="Used space" />
+                <span>{bytes(availableBytes)} free</span>
+              </>
             )}
-            <span>{bytes(availableBytes)} free</span>
           </div>
         );
       })}

@@ -1,29 +1,24 @@
 /** One group: why it lags, its offsets and its members. */
 import type { JSX } from "preact";
+import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { GroupDescription, GroupMember, GroupPartition } from "../../gen/group_pb.js";
 import { groups } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
-import { explainLag, findHeld, type LagSample, lastCommit, totalLag } from "../lag.js";
+import { explainLag } from "../lag.js";
 import { useLoad } from "../load.js";
-import { onGroup } from "../rights.js";
+import { keyOf, lagOf, lastCommit, observe, type Progress } from "../progress.js";
+import { Caller, onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
-import { Action, type Closable, Dialog } from "../ui/form.js";
-import { Ago, Banner, Bar, Card, Empty, Loaded, Name, None, Page, Stats } from "../ui/parts.js";
+import { Action, type Closable, Dialog, useActions } from "../ui/form.js";
+import { Ago, Banner, Bar, Card, Empty, Loaded, Name, None, Page, Stats, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
-import { GroupBadge, protocolName } from "./groups.js";
+import { GroupBadge, Lag, protocolName } from "./groups.js";
 import { ResetDialog } from "./reset.js";
+import { SkipDialog } from "./skip.js";
 
 const INTERVAL_MS = 2000;
-/** The chart shows this many samples: ten minutes. */
-const KEPT = 300;
-
-interface Watched {
-  group: GroupDescription;
-  samples: LagSample[];
-  held?: GroupPartition;
-}
 
 function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
   const remove = async (): Promise<string> => {
@@ -38,9 +33,21 @@ function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
   );
 }
 
-function Offsets({ group }: { group: GroupDescription }): JSX.Element {
+/** Whether the partition has records and no committed offset. */
+function isUncommitted({ uncommitted }: GroupDescription, { topic, partition }: GroupPartition): boolean {
+  return uncommitted.some((some) => some.topic === topic && some.partitions.includes(partition));
+}
+
+function Offsets({ group, onChanged }: { group: GroupDescription; onChanged: () => void }): JSX.Element {
+  const action = useActions(onGroup(AccessOperation.READ, group.groupId));
+  const skip = (row: GroupPartition): JSX.Element =>
+    action({
+      label: "Skip one",
+      subject: `record in partition ${row.partition} of ${row.topic}`,
+      dialog: (close) => <SkipDialog group={group} at={row} onDone={onChanged} close={close} />,
+    });
   const rows = group.partitions.toSorted((one, other) => Number((other.lag ?? 0n) - (one.lag ?? 0n)));
-  const number = (value?: bigint): JSX.Element | string => (value === undefined ? <None /> : count(value));
+  const number = (value?: bigint): JSX.Element | string => (value === undefined ? <Unknown /> : count(value));
   const committed = ({ topic, partition, committedOffset: at }: GroupPartition): JSX.Element =>
     at === undefined ? (
       <None />
@@ -60,12 +67,17 @@ function Offsets({ group }: { group: GroupDescription }): JSX.Element {
     ["Partition", (row) => row.partition, "number"],
     [
       "Lag",
-      ({ lag }) => (
-        <div class="with-bar">
-          <span>{number(lag)}</span>
-          <Bar share={Number(lag) / Number(rows[0]?.lag)} label="Share of the largest lag" />
-        </div>
-      ),
+      (row) =>
+        row.committedOffset === undefined && !isUncommitted(group, row) ? (
+          <None />
+        ) : (
+          <div class="with-bar">
+            <span>{number(row.lag)}</span>
+            {row.lag !== undefined && (
+              <Bar share={Number(row.lag) / Number(rows[0]?.lag)} label="Share of the largest lag" />
+            )}
+          </div>
+        ),
       "number",
     ],
     ["Committed", committed, "number"],
@@ -83,13 +95,14 @@ function Offsets({ group }: { group: GroupDescription }): JSX.Element {
         ),
       "name",
     ],
+    ["Actions", skip, "actions-cell"],
   ];
   return (
     <Table
       label="List of offsets"
       rows={rows}
       columns={columns}
-      keyOf={(row) => `${row.topic} ${row.partition}`}
+      keyOf={keyOf}
       empty={<Empty title="The group has no offsets." />}
     />
   );
@@ -103,8 +116,12 @@ function Members({ group }: { group: GroupDescription }): JSX.Element {
           sum(topics, (one) => one.partitions.length),
           "partition",
         );
-  const lag = (member: GroupMember): string =>
-    count(sum(group.partitions, (one) => (one.memberId === member.memberId ? one.lag : 0)));
+  const lag = (member: GroupMember): JSX.Element => {
+    const own = group.partitions.filter((one) => one.memberId === member.memberId);
+    const isPartial = own.some((one) => isUncommitted(group, one));
+    const committed = own.filter((one) => one.committedOffset !== undefined);
+    return <Sum value={lagOf(committed, isPartial)} isPartial={isPartial} format={count} />;
+  };
   const columns: Column<GroupMember>[] = [
     ["Client", (member) => <Name text={member.instanceId || member.clientId || "–"} />, "name"],
     [
@@ -140,19 +157,16 @@ function Members({ group }: { group: GroupDescription }): JSX.Element {
 
 /** The view of one group. */
 export function Group({ id }: { id: string }): JSX.Element {
-  const watched = useLoad<Watched>(
+  const watched = useLoad<Progress>(
     id,
     async (call, last) => {
       const group = (await groups.describeGroups({ groupIds: [id] }, call)).groups[0]?.group;
       if (!group) throw new Error("The broker has not described the group.");
-      return {
-        group,
-        held: await findHeld(group, call.signal),
-        samples: [...(last?.samples.slice(1 - KEPT) ?? []), { at: Date.now(), lag: totalLag(group) ?? 0 }],
-      };
+      return observe(group, last, call.signal);
     },
     INTERVAL_MS,
   );
+  const caller = useContext(Caller);
   const described = watched.value?.group;
   const actions = described && (
     <>
@@ -174,13 +188,13 @@ export function Group({ id }: { id: string }): JSX.Element {
   return (
     <Page title={id} parent={{ title: "Groups", href: href(["groups"]) }} actions={actions}>
       <Loaded from={watched}>
-        {({ group, samples, held }) => (
+        {({ group, partitions, samples }) => (
           <>
-            <Banner {...explainLag(group, samples, held)} />
+            {!watched.failure && <Banner {...explainLag({ group, partitions, samples })} />}
             <Stats
               items={[
                 ["State", <GroupBadge key="state" state={group.state} />],
-                ["Lag", totalLag(group) === undefined ? "–" : count(totalLag(group) ?? 0)],
+                ["Lag", watched.failure ? <Unknown key="lag" /> : <Lag key="lag" group={group} />],
                 ["Members", count(group.members.length)],
                 ["Last commit", <Ago key="commit" ms={lastCommit(group)} />],
                 [
@@ -194,8 +208,11 @@ export function Group({ id }: { id: string }): JSX.Element {
             <Card title="Lag since this view was opened">
               <Chart samples={samples} format={compact} lines={[["Records behind", (sample) => sample.lag]]} />
             </Card>
-            <Card title="Offsets">
-              <Offsets group={group} />
+            <Card
+              title="Offsets"
+              actions={caller?.principal && !caller.isSuperUser && <small>Only topics that you may see</small>}
+            >
+              <Offsets group={group} onChanged={watched.reload} />
             </Card>
             <Card title="Members">
               <Members group={group} />

@@ -4,10 +4,10 @@ import { type GroupDescription, GroupState, type ListedGroup } from "../../gen/g
 import { groups } from "../api.js";
 import { count, plural } from "../format.js";
 import type { Tone } from "../health.js";
-import { lastCommit, totalLag } from "../lag.js";
 import { useLoad } from "../load.js";
+import { lastCommit, totalLag } from "../progress.js";
 import { href, type Params } from "../route.js";
-import { Ago, Badge, Banner, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
+import { Ago, Badge, Banner, Empty, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
 const PAGE_SIZE = 25;
@@ -25,6 +25,12 @@ export function GroupBadge({ state }: { state: GroupState }): JSX.Element {
   return <Badge tone={tone}>{name}</Badge>;
 }
 
+/** The lag of a group. */
+export function Lag({ group }: { group: GroupDescription }): JSX.Element {
+  if (group.partitions.length === 0) return <None />;
+  return <Sum value={totalLag(group)} isPartial={group.uncommitted.length > 0} format={count} />;
+}
+
 /** The protocol of a group's members. */
 export function protocolName(protocolType: string, members: number): string {
   if (protocolType) return `Kafka classic (${protocolType})`;
@@ -35,17 +41,12 @@ function GroupTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
   const groupIds = listed.map((group) => group.groupId);
   const described = useLoad(JSON.stringify(groupIds), (call) => groups.describeGroups({ groupIds }, call));
   const of = (show: (group: GroupDescription) => JSX.Element) => (row: ListedGroup) => {
-    const group = described.value?.groups.find((one) => one.groupId === row.groupId)?.group;
-    const partitions = group?.partitions.filter((one) => !topic || one.topic === topic) ?? [];
-    return group ? show({ ...group, partitions }) : <None>…</None>;
-  };
-  const lag = (group: GroupDescription): JSX.Element => {
-    const total = totalLag(group);
-    return total === undefined ? (
-      <None />
-    ) : (
-      <span class={total > 0 && group.members.length === 0 ? "warning" : undefined}>{count(total)}</span>
-    );
+    const result = described.value?.groups.find((one) => one.groupId === row.groupId);
+    if (described.failure || result?.error) return <Unknown />;
+    if (!result?.group) return <None>…</None>;
+    const isShown = (one: { topic: string }): boolean => !topic || one.topic === topic;
+    const { partitions, uncommitted } = result.group;
+    return show({ ...result.group, partitions: partitions.filter(isShown), uncommitted: uncommitted.filter(isShown) });
   };
   const topics = (group: GroupDescription): JSX.Element => {
     const names = [...new Set(group.partitions.map((one) => one.topic))];
@@ -65,7 +66,7 @@ function GroupTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
     ["Protocol", (row) => <Name text={protocolName(row.protocolType, row.members)} />, "wide-only"],
     ["Topics", of(topics), "name wide-only"],
     ["Members", (row) => count(row.members), "number wide-only"],
-    ["Lag", of(lag), "number"],
+    ["Lag", of((group) => <Lag group={group} />), "number"],
     ["Last commit", of((group) => <Ago ms={lastCommit(group)} />), "number wide-only"],
   ];
   return <Table label="List of groups" rows={listed} columns={columns} keyOf={(row) => row.groupId} />;

@@ -1,8 +1,8 @@
 /** The login, for a cluster with access control. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { logIn } from "../api.js";
 import { href } from "../route.js";
+import { logIn } from "../session.js";
 import { Field, Form, type Values } from "../ui/form.js";
 import { Banner } from "../ui/parts.js";
 
@@ -13,14 +13,15 @@ async function submit({ user = "", password = "", token }: Values): Promise<void
   location.reload();
 }
 
-/** Asks for a password or a token. The view in the address bar opens afterwards. */
-export function Login(): JSX.Element {
+/** Asks for a password or a token. The view in the address bar opens afterwards. `ended` says why a login has ended. */
+export function Login({ ended }: { ended: string }): JSX.Element {
   const [hasToken, setHasToken] = useState(false);
   return (
     <main class="login">
       <div class="card">
         <img src="icon.svg" alt="" width="40" height="40" />
         <h1>Log in to Thalweg</h1>
+        {ended && <Banner tone="neutral" state="Your login has ended." next={ended} />}
         {!isSecureContext && (
           <Banner tone="warning" state="This connection is not encrypted." next="Others can read what you type." />
         )}

@@ -1,16 +1,17 @@
 /** The records of a topic: from a start position, live, and searched. */
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Topic } from "../../gen/admin_pb.js";
-import { type Browser, useBrowser } from "../browse.js";
+import { type Browser, placeOf, useBrowser } from "../browse.js";
 import { count, exactTime, localTime, plural } from "../format.js";
 import type { Row, Start } from "../reader.js";
 import { hrefWith, type Params, setParams } from "../route.js";
-import { preview } from "../text.js";
+import { preview, type Style } from "../text.js";
 import { Icon } from "../ui/icon.js";
 import { Banner, Bar, Empty, Failed, None, Waiting } from "../ui/parts.js";
 import { type Column, Search, Table } from "../ui/table.js";
-import { RecordPanel } from "./record.js";
+import { Outcome, RecordPanel } from "./record.js";
+import { Results } from "./results.js";
 
 /** The start position in the URL. A time is in milliseconds. */
 function startOf({ from, at = "" }: Params): Start {
@@ -18,29 +19,83 @@ function startOf({ from, at = "" }: Params): Start {
   return { from: from === "oldest" ? from : "newest" };
 }
 
-function placeOf({ partition, record }: Row): string {
-  return `${partition}:${record.offset}`;
+const STYLES: Style[] = ["Text", "Hex", "Integer", "Float"];
+
+function columnsOf({ keys, values }: Params): Column<Row>[] {
+  const [keyStyle, valueStyle] = [keys, values].map((name) => STYLES.find((style) => style.toLowerCase() === name));
+  return [
+    [
+      "Time",
+      ({ record: { timestampMs = -1n } }) => <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time>,
+      "time wide-only",
+    ],
+    ["Partition", (row) => row.partition, "number small-number wide-only"],
+    ["Offset", ({ record }) => count(record.offset), "number offset"],
+    [
+      "Key",
+      ({ record }) => (record.key ? <code>{preview(record.key, 81, keyStyle) || "(empty)"}</code> : <None />),
+      "key clipped",
+    ],
+    [
+      "Value",
+      (row) => (
+        <>
+          <Outcome row={row} />{" "}
+          <a class="row-link" href={hrefWith({ record: placeOf(row) })}>
+            <code>{row.record.value ? preview(row.record.value, 240, valueStyle).trim() || "(empty)" : "(null)"}</code>
+          </a>
+        </>
+      ),
+      "clipped",
+    ],
+  ];
 }
 
-const COLUMNS: Column<Row>[] = [
-  [
-    "Time",
-    ({ record: { timestampMs = -1n } }) => <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time>,
-    "time wide-only",
-  ],
-  ["Partition", (row) => row.partition, "number small-number wide-only"],
-  ["Offset", ({ record }) => count(record.offset), "number offset"],
-  ["Key", ({ record }) => (record.key ? <code>{preview(record.key, 80)}</code> : <None />), "key clipped"],
-  [
-    "Value",
-    (row) => (
-      <a key="value" class="row-link" href={hrefWith({ record: placeOf(row) })}>
-        <code>{row.record.value ? preview(row.record.value, 240).trim() || "(empty)" : "(null)"}</code>
-      </a>
-    ),
-    "clipped",
-  ],
+const EXAMPLES: [filter: string, finds: string][] = [
+  ["zürich", "text anywhere in a record"],
+  ["key=order-7", "exactly this key"],
+  ["key:order", "text in the key"],
+  ["header.source:shop", "text in a header"],
+  ["value.customer.id=7", "a field of JSON"],
+  ["value.total>100 AND value.paid!=true", "several conditions"],
+  ["ff fe 00", "bytes"],
 ];
+
+/** The choices that few visits need. */
+function Options({ params }: { params: Params }): JSX.Element {
+  const choice = (label: string, name: string): JSX.Element => (
+    <label class="tick">
+      {label}
+      <select value={params[name] ?? ""} onChange={(event) => setParams({ [name]: event.currentTarget.value })}>
+        <option value="">Automatic</option>
+        {STYLES.map((style) => (
+          <option key={style} value={style.toLowerCase()}>
+            {style}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+  return (
+    <details class="options">
+      <summary>Filters and formats</summary>
+      <dl>
+        {EXAMPLES.map(([filter, finds]) => (
+          <div key={filter}>
+            <dt>
+              <code>{filter}</code>
+            </dt>
+            <dd>{finds}</dd>
+          </div>
+        ))}
+      </dl>
+      <div class="toolbar bare">
+        {choice("Keys as", "keys")}
+        {choice("Contents as", "values")}
+      </div>
+    </details>
+  );
+}
 
 function StartControls({ topic, start, params }: { topic: Topic; start: Start; params: Params }): JSX.Element {
   const choose = (from: string): void =>
@@ -100,10 +155,12 @@ function Progress({
   browser,
   isSearch,
   isBackwards,
+  children,
 }: {
   browser: Browser;
   isSearch: boolean;
   isBackwards: boolean;
+  children: ComponentChildren;
 }): JSX.Element {
   const { looked, total, found, arrived, skipped, rows, isBusy, isCut } = browser;
   const next = isSearch ? "Search on" : isBackwards ? "Older records" : "Newer records";
@@ -118,6 +175,7 @@ function Progress({
         {skipped > 0 && ` ${count(skipped)} came too fast, and were skipped.`}
         {isCut && " Refresh to page through older ones."}
       </span>
+      {children}
       {looked < total && !isCut && (
         <button type="button" onClick={isBusy ? browser.stop : browser.more}>
           {isBusy ? "Stop" : next}
@@ -127,12 +185,20 @@ function Progress({
   );
 }
 
-function Nothing({ browser, isSearch, start }: { browser: Browser; isSearch: boolean; start: Start }): JSX.Element {
+function Nothing({
+  browser,
+  isSearch,
+  isPartial,
+}: {
+  browser: Browser;
+  isSearch: boolean;
+  isPartial: boolean;
+}): JSX.Element {
   if (browser.isBusy) return <Waiting />;
   if (browser.failure || browser.notes.length > 0) return <span hidden />;
   if (browser.looked < browser.total) return <Empty title="Nothing found so far." />;
   if (isSearch) return <Empty title="No record matches." />;
-  if ("at" in start) return <Empty title="There is no record from there on." />;
+  if (isPartial) return <Empty title="There is no record with these choices." />;
   return <Empty title="There is no record yet.">Press “Write record”, or send one from a program.</Empty>;
 }
 
@@ -142,12 +208,12 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
   const [refreshes, setRefreshes] = useState(0);
   const start = startOf(params);
   const partitions = partition ? [Number(partition)] : topic.partitions.map((one) => one.partition);
-  const source = { topic: topic.name, partitions, committedOnly: !!committed };
-  const key = JSON.stringify([source, topic.topicId, params.from, params.at, q, refreshes]);
+  const source = { topic: topic.name, partitions, filter: q, committedOnly: !!committed };
+  const key = JSON.stringify([source, topic.topicId, params.from, params.at, refreshes]);
   const isNewest = start.from === "newest";
   // The list stands still while a record is open.
   const wantsLive = isNewest && !paused && !record;
-  const browser = useBrowser(key, source, start, q, wantsLive);
+  const browser = useBrowser(key, source, start, wantsLive);
   const isLive = wantsLive && !browser.lacksFirst;
   const switchLive = (): void => {
     if (browser.lacksFirst) setRefreshes(refreshes + 1);
@@ -157,7 +223,7 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
     <div class={record ? "with-record" : undefined}>
       <div class="card messages">
         <div class="toolbar">
-          <Search label="Search records" placeholder="Search text or key:…" value={q} />
+          <Search label="Search records" placeholder="Search text, key=… or value.field=…" value={q} />
           <StartControls topic={topic} start={start} params={params} />
           {isNewest && (
             <button type="button" class={isLive ? "live" : undefined} onClick={switchLive}>
@@ -168,19 +234,24 @@ export function Messages({ topic, params }: { topic: Topic; params: Params }): J
             Refresh
           </button>
         </div>
+        <Options params={params} />
         {browser.failure && <Failed failure={browser.failure} />}
         {browser.notes.slice(0, 3).map((note) => (
           <Banner key={note} tone="warning" state={note} next="" />
         ))}
-        {(q || browser.rows.length > 0) && <Progress browser={browser} isSearch={!!q} isBackwards={isNewest} />}
+        {(q || browser.rows.length > 0) && (
+          <Progress browser={browser} isSearch={!!q} isBackwards={isNewest}>
+            {browser.rows.length > 0 && <Results source={source} start={start} />}
+          </Progress>
+        )}
         <Table
           label="List of records"
           rows={browser.rows}
-          columns={COLUMNS}
+          columns={columnsOf(params)}
           keyOf={placeOf}
           firstRows={Number.POSITIVE_INFINITY}
           classOf={(row) => (placeOf(row) === record ? "selected" : undefined)}
-          empty={<Nothing browser={browser} isSearch={!!q} start={start} />}
+          empty={<Nothing browser={browser} isSearch={!!q} isPartial={"at" in start || !!partition || !!committed} />}
         />
       </div>
       {record && (

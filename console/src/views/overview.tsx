@@ -9,11 +9,11 @@ import { useLoad } from "../load.js";
 import { describeRight, onCluster, useMay } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
-import { Banner, Card, Empty, Loaded, Name, None, Page, Stats } from "../ui/parts.js";
+import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Sum } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
-import { type Rates, useClusterUsage } from "../usage.js";
+import { type Rates, type Report, useClusterUsage } from "../usage.js";
 import { BrokerTable } from "./brokers.js";
-import { UsageGaps } from "./gaps.js";
+import { UsageGaps } from "./figures.js";
 import { PartitionTable } from "./partitions.js";
 import { CreateTopic } from "./topics.js";
 
@@ -85,9 +85,12 @@ function UnhealthyPartitions(): JSX.Element {
   );
 }
 
-function Figures({ state, logBytes }: { state: DescribeClusterResponse; logBytes?: number }): JSX.Element {
+function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Report }): JSX.Element {
   const { brokers, offlinePartitions: offline, underReplicatedPartitions: short } = state;
   const running = brokers.filter((broker) => !broker.fenced).length;
+  const stored = (
+    <Sum value={usage?.figures.get("")?.logBytes} isPartial={offline > 0 || !!usage?.silent.length} format={bytes} />
+  );
   return (
     <Stats
       items={[
@@ -95,7 +98,7 @@ function Figures({ state, logBytes }: { state: DescribeClusterResponse; logBytes
         ["Partitions", count(state.partitionCount)],
         ["Offline", count(offline), offline > 0 ? "bad" : undefined],
         ["Under-replicated", count(short), short > 0 ? "warning" : undefined],
-        ["Stored", logBytes === undefined ? <None key="none" /> : bytes(logBytes)],
+        ["Stored", usage ? stored : <None key="none" />],
       ]}
     />
   );
@@ -127,7 +130,7 @@ export function Overview(): JSX.Element {
               </Card>
             )}
             <UsageGaps report={usage} />
-            <Figures state={state} logBytes={total?.logBytes} />
+            <Figures state={state} usage={usage} />
             {mayDescribe === false ? (
               <Banner
                 tone="neutral"

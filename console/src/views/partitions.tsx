@@ -9,7 +9,7 @@ import { useLoad } from "../load.js";
 import { onTopic } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog, Field, type Values } from "../ui/form.js";
-import { Badge, Card, None } from "../ui/parts.js";
+import { Badge, Card, None, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 interface Row {
@@ -42,10 +42,13 @@ const REPLICAS: Column<Row>[] = [
   ["Not in sync", ({ state }) => state.replicas.filter((id) => !state.isr.includes(id)).join(", ") || <None />],
 ];
 
+const known = (value: bigint | undefined, format = count): JSX.Element | string =>
+  value === undefined ? <Unknown /> : format(value);
+
 const OFFSETS: Column<Row>[] = [
-  ["First offset", ({ offsets }) => (offsets ? count(offsets.logStartOffset ?? 0) : <None />), "number"],
-  ["Next offset", ({ offsets }) => (offsets ? count(offsets.offset) : <None />), "number"],
-  ["Size", ({ offsets }) => (offsets ? bytes(offsets.logBytes ?? 0) : <None />), "number"],
+  ["First offset", ({ offsets }) => known(offsets?.logStartOffset), "number"],
+  ["Next offset", ({ offsets }) => known(offsets?.offset), "number"],
+  ["Size", ({ offsets }) => known(offsets?.logBytes, bytes), "number"],
 ];
 
 /** Partitions of several topics, or of one with their offsets. */
@@ -96,7 +99,9 @@ export function Partitions({ topic }: { topic: Topic }): JSX.Element {
   const ends = useLoad(JSON.stringify(led), async (call) =>
     led.length > 0 ? (await consumer.listOffsets({ partitions: led }, call)).results : [],
   );
-  const offsets = new Map(ends.value?.filter((one) => !one.error).map((one) => [one.partition, one]));
+  const offsets = new Map(
+    (ends.failure ? [] : ends.value)?.filter((one) => !one.error).map((one) => [one.partition, one]),
+  );
   const rows = topic.partitions.map((state) => ({ topic: topic.name, state, offsets: offsets.get(state.partition) }));
   const grow = (
     <Action

@@ -2,14 +2,16 @@
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Topic } from "../../gen/admin_pb.js";
+import { RecordOutcome } from "../../gen/consumer_pb.js";
 import { sizeOf } from "../browse.js";
+import { download } from "../export.js";
 import { bytes, exactTime, localTime } from "../format.js";
 import { useLoad } from "../load.js";
-import { type Row, readOne } from "../reader.js";
+import { type Row, readFirst } from "../reader.js";
 import { hrefWith } from "../route.js";
-import { hexDump, indentJson, isJson, preview, toAnyText, toText, visible } from "../text.js";
+import { hexDump, indentJson, isBinary, isJson, preview, toAnyText, toNumber, toText, visible } from "../text.js";
 import { Icon } from "../ui/icon.js";
-import { Empty, Loaded, Name, None } from "../ui/parts.js";
+import { Badge, Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { WriteRecord } from "./write.js";
@@ -19,14 +21,22 @@ const FIRST_BYTES = 16_384;
 /** No more than this many are ever shown. The rest needs the download. */
 const MAX_BYTES = 262_144;
 
-type Style = "JSON" | "Text" | "Hex";
+type Style = "JSON" | "Text" | "Hex" | "Number";
 
-function download(name: string, data: Uint8Array): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([data.slice()], { type: "application/octet-stream" }));
-  link.download = name;
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+/** Marks a record that readers of committed records do not get. */
+export function Outcome({ row: { outcome } }: { row: Row }): JSX.Element | null {
+  if (outcome === RecordOutcome.ABORTED) return <Badge tone="bad">Aborted</Badge>;
+  return outcome === RecordOutcome.PENDING ? <Badge tone="warning">Pending</Badge> : null;
+}
+
+/** What the marks mean. */
+export function OutcomeBanner({ row: { outcome } }: { row: Row }): JSX.Element | null {
+  if (outcome === RecordOutcome.ABORTED) {
+    return <Banner tone="bad" state="Its transaction was aborted." next="Readers of committed records skip it." />;
+  }
+  if (outcome !== RecordOutcome.PENDING) return null;
+  const state = "Its transaction is open, or an earlier one is.";
+  return <Banner tone="warning" state={state} next="Readers of committed records do not get it yet." />;
 }
 
 async function copy(text: string): Promise<void> {
@@ -40,6 +50,10 @@ async function copy(text: string): Promise<void> {
 
 function Content({ data, style, most }: { data: Uint8Array; style: Style; most: number }): JSX.Element {
   if (style === "Hex") return <>{hexDump(data, most)}</>;
+  if (style === "Number") {
+    const float = toNumber(data, "Float");
+    return <>{`Integer  ${toNumber(data, "Integer")}${float ? `\nFloat    ${float}` : ""}`}</>;
+  }
   if (style === "Text") return <>{visible(toAnyText(data, most), true)}</>;
   return (
     <>
@@ -56,13 +70,14 @@ function Content({ data, style, most }: { data: Uint8Array; style: Style; most: 
   );
 }
 
-/** A key or a value as JSON, text or hexadecimal digits. */
+/** A key or a value as JSON, text, hexadecimal digits or a number. */
 function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: string }): JSX.Element {
   const text = useMemo(() => toText(data), [data]);
-  const styles = useMemo(
-    (): Style[] => (text === undefined ? ["Hex", "Text"] : isJson(text) ? ["JSON", "Text", "Hex"] : ["Text", "Hex"]),
-    [text],
-  );
+  const styles = useMemo((): Style[] => {
+    const number: Style[] = toNumber(data, "Integer") ? ["Number"] : [];
+    if (text === undefined || isBinary(data, FIRST_BYTES)) return ["Hex", "Text", ...number];
+    return isJson(text) ? ["JSON", "Text", "Hex"] : ["Text", "Hex", ...number];
+  }, [data, text]);
   const [style, setStyle] = useState(styles[0] ?? "Hex");
   const [most, setMost] = useState(FIRST_BYTES);
   const content = useMemo(() => <Content data={data} style={style} most={most} />, [data, style, most]);
@@ -85,7 +100,11 @@ function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: s
           type="button"
           class="small"
           aria-label={`Download ${title.toLowerCase()}`}
-          onClick={() => download(`${file}.${{ JSON: "json", Text: "txt", Hex: "bin" }[styles[0] ?? "Hex"]}`, data)}
+          onClick={() =>
+            download(`${file}.${{ JSON: "json", Text: "txt", Hex: "bin", Number: "bin" }[styles[0] ?? "Hex"]}`, [
+              data.slice(),
+            ])
+          }
         >
           Download
         </button>
@@ -111,16 +130,27 @@ function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: s
   );
 }
 
+/** The value of a header. Libraries put offsets and times there as binary numbers. */
+function HeaderValue({ data }: { data: Uint8Array }): JSX.Element {
+  const number = data.length >= 4 && isBinary(data, data.length) && toNumber(data, "Integer");
+  return (
+    <>
+      <code>{preview(data, 2001)}</code> {number && <None>= {number}</None>}
+    </>
+  );
+}
+
 function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
   const { key, value, headers, timestampMs = -1n, offset } = row.record;
   const file = `${topic.name}-${row.partition}-${offset}`;
   return (
     <>
+      <OutcomeBanner row={row} />
       <p class="facts">
         <span>
           <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time> · {bytes(sizeOf(row))}
         </span>
-        {!topic.internal && <WriteRecord topic={topic} original={row.record} />}
+        {!topic.internal && <WriteRecord topic={topic} original={row} />}
       </p>
       {key ? <Bytes title="Key" data={key} file={`${file}-key`} /> : <p class="muted">The record has no key.</p>}
       {value ? (
@@ -139,16 +169,16 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
             "Name",
             ([, header]) => (
               <code>
-                <Name text={header.key.slice(0, 200)} />
+                <Name
+                  text={
+                    header.rawKey.length > 0 ? preview(header.rawKey, 201) : header.key.replace(/(?<=^.{200}).+/s, "…")
+                  }
+                />
               </code>
             ),
             "prose",
           ],
-          [
-            "Value",
-            ([, header]) => (header.value ? <code>{preview(header.value, 2000)}</code> : <None>null</None>),
-            "prose",
-          ],
+          ["Value", ([, header]) => (header.value ? <HeaderValue data={header.value} /> : <None>null</None>), "prose"],
         ]}
       />
     </>
@@ -158,11 +188,11 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
 /** The panel beside the list. `place` is `PARTITION:OFFSET`. It reads the record itself unless the list has it. */
 export function RecordPanel({ topic, place, listed }: { topic: Topic; place: string; listed?: Row }): JSX.Element {
   const [, partition = "0", offset = "-1"] = /^(\d{1,9}):(\d{1,18})$/.exec(place) ?? [];
-  const read = useLoad(
-    place,
-    async ({ signal }) => ({ row: listed ?? (await readOne(topic.name, Number(partition), BigInt(offset), signal)) }),
-    0,
-  );
+  const range = { partition: Number(partition), firstOffset: BigInt(offset), endOffset: BigInt(offset) + 1n };
+  const read = useLoad<{ row?: Row }>(place, async ({ signal }, last) => {
+    if (last && last.row?.outcome !== RecordOutcome.PENDING) return last;
+    return { row: (!last && listed) || (await readFirst({ topic: topic.name, committedOnly: false }, range, signal)) };
+  });
   const panel = useRef<HTMLElement>(null);
   useEffect(() => {
     const opener = document.activeElement;
@@ -191,7 +221,9 @@ export function RecordPanel({ topic, place, listed }: { topic: Topic; place: str
             row ? (
               <Parts topic={topic} row={row} />
             ) : (
-              <Empty title="This offset has no record.">Compaction may have removed it.</Empty>
+              <Empty title="This offset has no record.">
+                It may be the marker of a transaction, deleted, or not written yet.
+              </Empty>
             )
           }
         </Loaded>

@@ -7,6 +7,7 @@ import type { GroupDescription, ResetOffsetsRequestSchema, ResetResult } from ".
 import { groups } from "../api.js";
 import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
+import { keyOf } from "../progress.js";
 import { type Closable, Dialog, Field, type Values } from "../ui/form.js";
 import { Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
@@ -47,7 +48,13 @@ const COLUMNS: Column<ResetResult>[] = [
   ["Effect", effect, "prose"],
 ];
 
-/** The dialog. Its preview is the broker's dry run. */
+/** Says that offsets cannot change now. */
+export function HasMembers({ group }: { group: GroupDescription }): JSX.Element {
+  const state = `The group has ${plural(group.members.length, "member")}.`;
+  return <Banner tone="warning" state={state} next="Stop its consumers first. Its offsets can then change." />;
+}
+
+/** The dialog. Its preview is the broker's dry run, and it writes exactly those offsets. */
 export function ResetDialog({
   group,
   onDone,
@@ -55,20 +62,43 @@ export function ResetDialog({
 }: Closable & { group: GroupDescription; onDone: () => void }): JSX.Element {
   const [values, setValues] = useState<Values>({});
   const settled = useSettled(values);
+  const topics = [...new Set(group.partitions.map((one) => one.topic))];
   const request = {
     groupId: group.groupId,
     to: target(settled),
     topics: settled.topic ? [{ topic: settled.topic }] : [],
   };
+  const [unticked, setUnticked] = useState(new Set<string>());
   const hasMembers = group.members.length > 0;
   const canPreview = request.to !== undefined && !hasMembers;
   const preview = useLoad(
-    JSON.stringify([settled, canPreview]),
+    JSON.stringify([settled.to, settled.number, settled.time, settled.topic, canPreview]),
     async (call) => (canPreview ? (await groups.resetOffsets({ ...request, dryRun: true }, call)).results : []),
     0,
   );
+  const possible = preview.value?.filter((row) => !row.error) ?? [];
+  const chosen = possible.filter((row) => !unticked.has(keyOf(row)));
+  const tick = (row: ResetResult): JSX.Element => (
+    <input
+      type="checkbox"
+      aria-label={`Partition ${row.partition} of ${row.topic}`}
+      disabled={!!row.error}
+      checked={!row.error && !unticked.has(keyOf(row))}
+      onInput={(event) => {
+        // The preview stays as it is.
+        event.stopPropagation();
+        const next = new Set(unticked);
+        if (!next.delete(keyOf(row))) next.add(keyOf(row));
+        setUnticked(next);
+      }}
+    />
+  );
   const reset = async (): Promise<string> => {
-    const { results } = await groups.resetOffsets(request);
+    const offsets = chosen.map(({ topic, partition, after }) => ({ topic, partition, offset: after }));
+    const { results } = await groups.resetOffsets({
+      groupId: group.groupId,
+      to: { case: "offsets", value: { offsets } },
+    });
     onDone();
     const failed = results.filter((result) => result.error);
     if (failed[0])
@@ -79,7 +109,7 @@ export function ResetDialog({
   };
   const { to } = values;
   // Only what the preview shows can be done.
-  const isBlocked = values !== settled || !preview.value?.length;
+  const isBlocked = values !== settled || chosen.length === 0;
   return (
     <Dialog
       title={`Reset the offsets of ${group.groupId}`}
@@ -102,8 +132,8 @@ export function ResetDialog({
         </Field>
         <Field label="Topic">
           <select name="topic">
-            <option value="">All its topics</option>
-            {[...new Set(group.partitions.map((one) => one.topic))].map((topic) => (
+            <option value="">All with a committed offset</option>
+            {topics.map((topic) => (
               <option key={topic}>{topic}</option>
             ))}
           </select>
@@ -124,22 +154,34 @@ export function ResetDialog({
           <input name="number" type="number" required />
         </Field>
       )}
-      <h3>Preview</h3>
+      <div class="bytes-head">
+        <h3>Preview</h3>
+        {possible.length > 1 && (
+          <button
+            type="button"
+            class="small"
+            onClick={() => setUnticked(new Set(chosen.length > 0 ? possible.map(keyOf) : []))}
+          >
+            {chosen.length > 0 ? "Choose none" : "Choose all"}
+          </button>
+        )}
+        {possible.length > 1 && (
+          <small>
+            {count(chosen.length)} of {plural(possible.length, "partition")} chosen
+          </small>
+        )}
+      </div>
       {hasMembers ? (
-        <Banner
-          tone="warning"
-          state={`The group has ${plural(group.members.length, "member")}.`}
-          next="Stop its consumers first. The preview then appears here."
-        />
+        <HasMembers group={group} />
       ) : (
         <Loaded from={preview}>
           {(rows) => (
             <Table
               label="Preview"
               rows={rows}
-              columns={COLUMNS}
+              columns={[["Chosen", tick], ...COLUMNS]}
               firstRows={10}
-              keyOf={(row) => `${row.topic} ${row.partition}`}
+              keyOf={keyOf}
               empty={<Empty title="Nothing would change yet." />}
             />
           )}

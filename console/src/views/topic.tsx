@@ -4,14 +4,14 @@ import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic as Described } from "../../gen/admin_pb.js";
 import { admin } from "../api.js";
-import { bytes, compact, count } from "../format.js";
+import { count } from "../format.js";
 import { useLoad } from "../load.js";
 import { onTopic } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
-import { UsageGaps } from "./gaps.js";
+import { Rate, Size, UsageGaps } from "./figures.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { RateCharts } from "./overview.js";
@@ -79,7 +79,6 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
   );
   const usage = useTopicUsage(described.value ? [name] : []).value;
   const figures = usage?.figures.get(name);
-  const rates = figures?.rates.at(-1);
   const tab = params.tab ?? "messages";
   const tabs = TABS.map((title) => ({
     title,
@@ -107,9 +106,12 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
               <UsageGaps report={usage} />
               <Stats
                 items={[
-                  ["Records", figures ? count(figures.offsets) : "…"],
-                  ["Size", figures ? bytes(figures.logBytes) : "…"],
-                  ["Written", rates ? `${compact(rates.recordsIn)}/s` : "…"],
+                  [
+                    "Records",
+                    <Size key="records" figures={figures} of="offsets" partitions={topic.partitions.length} />,
+                  ],
+                  ["Size", <Size key="size" figures={figures} of="logBytes" partitions={topic.partitions.length} />],
+                  ["Written", <Rate key="rate" figures={figures} of="recordsIn" />],
                   ["Partitions", count(topic.partitions.length)],
                   ["Replicas", topic.replicationFactor],
                 ]}

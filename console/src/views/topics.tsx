@@ -4,15 +4,15 @@ import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { TopicListing } from "../../gen/admin_pb.js";
 import { admin } from "../api.js";
-import { bytes, compact, count, plural } from "../format.js";
+import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
 import { onTopic, useMay } from "../rights.js";
 import { href, type Params, setParams } from "../route.js";
 import { type Closable, Dialog, Field, Opener, parsePairs, type Values } from "../ui/form.js";
-import { Badge, Empty, Loaded, Name, None, Page } from "../ui/parts.js";
+import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
-import { type Figures, useTopicUsage } from "../usage.js";
-import { UsageGaps } from "./gaps.js";
+import { useTopicUsage } from "../usage.js";
+import { Rate, Size, UsageGaps } from "./figures.js";
 import { settingText, settingValue } from "./settings.js";
 
 const PAGE_SIZE = 50;
@@ -108,11 +108,12 @@ export function CreateTopic(): JSX.Element {
 
 function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
   const usage = useTopicUsage(topics.map((topic) => topic.name)).value;
-  const figure = (show: (figures: Figures) => string | undefined) => (topic: TopicListing) => {
-    const figures = usage?.figures.get(topic.name);
-    return (figures && show(figures)) ?? <None>…</None>;
-  };
-  const rate = (show: (rates: Figures["rates"][0]) => string) => figure(({ rates }) => rates.slice(-1).map(show)[0]);
+  const size = (of: "offsets" | "logBytes") => (topic: TopicListing) => (
+    <Size figures={usage?.figures.get(topic.name)} of={of} partitions={topic.partitionCount} />
+  );
+  const rate = (of: "recordsIn" | "recordsOut") => (topic: TopicListing) => (
+    <Rate figures={usage?.figures.get(topic.name)} of={of} />
+  );
   const name = (topic: TopicListing): JSX.Element => (
     <>
       <a class="row-link" href={href(["topics", topic.name])}>
@@ -125,10 +126,10 @@ function TopicTable({ topics }: { topics: TopicListing[] }): JSX.Element {
     ["Name", name, "name"],
     ["Partitions", (topic) => count(topic.partitionCount), "number wide-only"],
     ["Replicas", (topic) => topic.replicationFactor, "number wide-only"],
-    ["Records", figure(({ offsets }) => count(offsets)), "number wide-only"],
-    ["Size", figure(({ logBytes }) => bytes(logBytes)), "number"],
-    ["Written", rate(({ recordsIn }) => `${compact(recordsIn)}/s`), "number"],
-    ["Read", rate(({ recordsOut }) => `${compact(recordsOut)}/s`), "number wide-only"],
+    ["Records", size("offsets"), "number wide-only"],
+    ["Size", size("logBytes"), "number"],
+    ["Written", rate("recordsIn"), "number"],
+    ["Read", rate("recordsOut"), "number wide-only"],
   ];
   return (
     <>

@@ -1,57 +1,88 @@
 /** Writes a record, or sends an existing one again. */
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic } from "../../gen/admin_pb.js";
-import type { Record as StoredRecord } from "../../gen/common_pb.js";
 import { producer } from "../api.js";
-import { bytes, plural } from "../format.js";
+import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
+import { plural } from "../format.js";
+import { isCommitted, type Row } from "../reader.js";
 import { onTopic } from "../rights.js";
-import { toAnyText, toBytes, toText } from "../text.js";
+import { toBytes } from "../text.js";
+import { BytesField } from "../ui/bytes.js";
 import { Action, type Closable, Dialog, Field, parsePairs, type Values } from "../ui/form.js";
+import { Icon } from "../ui/icon.js";
+import { Banner } from "../ui/parts.js";
 
-/** A larger value is sent again as it is. */
-const MAX_EDITED_BYTES = 100_000;
-
-/** The text for a field. `undefined` if editing could damage the bytes. */
-function editable(data: Uint8Array = new Uint8Array()): string | undefined {
-  const text = data.length <= MAX_EDITED_BYTES ? toText(data) : undefined;
-  // A text area changes line ends.
-  return text?.includes("\r") ? undefined : text;
-}
+/** Further headers are sent unchanged, and have no rows. */
+const MAX_HEADER_ROWS = 100;
 
 interface WriteProps {
   topic: Topic;
   /** The record to send again. */
-  original?: StoredRecord;
+  original?: Row;
+}
+
+function HeaderRows({
+  headers,
+  onChange,
+}: {
+  headers: HeaderDraft[];
+  onChange: (headers: HeaderDraft[]) => void;
+}): JSX.Element {
+  const add = (): void =>
+    onChange([...headers, { id: (headers.at(-1)?.id ?? 0) + 1, name: typed(""), value: typed("") }]);
+  return (
+    <>
+      {headers.slice(0, MAX_HEADER_ROWS).map((header, index) => (
+        <div key={header.id} class="header-row">
+          <BytesField
+            label={`Name of header ${index + 1}`}
+            isRequired
+            draft={header.name}
+            onChange={(name) => onChange(headers.with(index, { ...header, name }))}
+          />
+          <BytesField
+            label={`Content of header ${index + 1}`}
+            draft={header.value}
+            onChange={(value) => onChange(headers.with(index, { ...header, value }))}
+          />
+          <button
+            type="button"
+            class="small"
+            aria-label={`Remove header ${index + 1}`}
+            onClick={() => onChange(headers.toSpliced(index, 1))}
+          >
+            <Icon name="close" />
+          </button>
+        </div>
+      ))}
+      {headers.length > MAX_HEADER_ROWS && (
+        <small>It also keeps {plural(headers.length - MAX_HEADER_ROWS, "further header")}.</small>
+      )}
+      {headers.length < MAX_HEADER_ROWS && (
+        <div>
+          <button type="button" class="small" onClick={add}>
+            Add a header
+          </button>
+        </div>
+      )}
+    </>
+  );
 }
 
 function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Element {
-  const key = editable(original?.key)?.includes("\n") ? undefined : editable(original?.key);
-  const value = editable(original?.value);
-  const lines = original?.headers.map((header) => `${header.key}: ${toAnyText(header.value ?? new Uint8Array())}`);
-  const headers = editable(toBytes(lines?.join("\n") ?? ""));
-  const send = async (typed: Values): Promise<string> => {
-    // What the user has not changed keeps its bytes. A field that is switched off has no value.
-    const stays = (now: string | undefined, before: string | undefined): boolean => !!original && now === before;
-    const typedHeaders = () =>
-      parsePairs(typed.headers, ":").map(([name, text]) => ({ key: name, value: toBytes(text) }));
-    const record = {
-      key: stays(typed.key, key) ? original?.key : typed.key ? toBytes(typed.key) : undefined,
-      value: stays(typed.value, value) ? original?.value : toBytes(typed.value ?? ""),
-      headers: stays(typed.headers, headers) ? original?.headers : typedHeaders(),
-    };
-    const partition = typed.partition ? Number(typed.partition) : undefined;
+  const [draft, setDraft] = useState(() => recordDraft(original?.record));
+  const send = async ({ partition, more }: Values): Promise<string> => {
+    const record = recordOf(draft);
+    const added = parsePairs(more, ":").map(([key, text]) => ({ key, value: toBytes(text) }));
     const { positions } = await producer.produce({
       topic: topic.name,
-      partition,
-      payload: { case: "records", value: { records: [record] } },
+      partition: partition ? Number(partition) : undefined,
+      payload: { case: "records", value: { records: [{ ...record, headers: [...record.headers, ...added] }] } },
     });
     return `Written to partition ${positions[0]?.partition} at offset ${positions[0]?.offset}.`;
   };
-  const input = (text: string | undefined, data?: Uint8Array) =>
-    text === undefined
-      ? { disabled: true, placeholder: `Sent unchanged${data ? `: ${bytes(data.length)}` : ""}` }
-      : { defaultValue: text };
   return (
     <Dialog
       title={original ? "Send the record again" : `Write to ${topic.name}`}
@@ -59,25 +90,29 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
       onSubmit={send}
       close={close}
     >
-      <Field label="Value">
-        <textarea
-          name="value"
-          rows={7}
-          placeholder='{"hello": "world"}'
-          spellcheck={false}
-          {...input(value, original?.value)}
-        />
-      </Field>
+      {original && !isCommitted(original) && (
+        <Banner tone="warning" state="This record is not committed." next="All readers will get its copy." />
+      )}
+      <BytesField label="Value" rows={6} draft={draft.value} onChange={(value) => setDraft({ ...draft, value })} />
       <div class="columns">
-        <Field label="Key" hint="Records with the same key stay in order.">
-          <input name="key" placeholder="None" autocomplete="off" {...input(key, original?.key)} />
-        </Field>
+        <BytesField label="Key" draft={draft.key} onChange={(key) => setDraft({ ...draft, key })} />
         <Field label="Partition" hint={`The topic has ${plural(topic.partitions.length, "partition")}.`}>
-          <input name="partition" type="number" min={0} max={topic.partitions.length - 1} placeholder="By the key" />
+          <input
+            name="partition"
+            type="number"
+            min={0}
+            max={topic.partitions.length - 1}
+            placeholder="By the key"
+            defaultValue={original?.partition}
+          />
         </Field>
       </div>
-      <Field label="Headers" hint="One name: value in each line.">
-        <textarea name="headers" rows={2} spellcheck={false} {...input(headers)} />
+      <HeaderRows headers={draft.headers} onChange={(headers) => setDraft({ ...draft, headers })} />
+      <Field
+        label="Or paste more headers"
+        hint={`One name: text in each line.${original ? " The copy gets the present time." : ""}`}
+      >
+        <textarea name="more" rows={1} spellcheck={false} />
       </Field>
     </Dialog>
   );

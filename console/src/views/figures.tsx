@@ -1,0 +1,35 @@
+/** Sizes and rates, and why some are not known. */
+import type { JSX } from "preact";
+import { bytes, compact, count } from "../format.js";
+import { Banner, None, Sum, Unknown } from "../ui/parts.js";
+import type { Figures, Report } from "../usage.js";
+
+/** A warning if brokers have not reported their usage. */
+export function UsageGaps({ report }: { report?: Report }): JSX.Element | null {
+  if (!report?.silent[0]) return null;
+  const state = `Rates and some sizes are not known without broker ${report.silent.map((one) => one.brokerId).join(", ")}.`;
+  return <Banner tone="warning" state={state} next={report.silent[0].error?.message ?? ""} />;
+}
+
+/** The size of a topic with this many partitions. Nobody knows that of a partition without a leader. */
+export function Size({
+  figures,
+  of,
+  partitions,
+}: {
+  figures?: Figures;
+  of: "offsets" | "logBytes";
+  partitions: number;
+}): JSX.Element {
+  if (!figures) return <None>…</None>;
+  return (
+    <Sum value={figures[of]} isPartial={figures.partitions < partitions} format={of === "offsets" ? count : bytes} />
+  );
+}
+
+/** The newest rate of a topic. */
+export function Rate({ figures, of }: { figures?: Figures; of: "recordsIn" | "recordsOut" }): JSX.Element {
+  const rates = figures?.rates.at(-1);
+  if (!rates) return <None>…</None>;
+  return rates[of] === undefined ? <Unknown /> : <>{compact(rates[of])}/s</>;
+}
