@@ -237,6 +237,10 @@ broker:
     port: 9790
     # -- Without required access control: further host names of requests, such as that of an Ingress.
     hosts: []
+    # -- Origins whose web pages may use the HTTP API, such as https://shop.example.
+    allowedOrigins: []
+    # -- Path under which an Ingress serves them, if it does not remove that path.
+    pathPrefix: ""
   # -- The Service for bootstrap: any broker can answer every call.
   service:
     # -- Type: ClusterIP, NodePort or LoadBalancer.

@@ -132,6 +132,14 @@ spec:
               value: "{{ include "thalweg.any" . }}:{{ $http.port }}"
             - name: THALWEG_HTTP_HOST
               value: {{ concat (list $service $qualified (print $qualified ".svc") (print $qualified ".svc." .Values.clusterDomain)) $http.hosts | join "," | quote }}
+            {{- with $http.allowedOrigins }}
+            - name: THALWEG_HTTP_ALLOW_ORIGIN
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- with $http.pathPrefix }}
+            - name: THALWEG_HTTP_PATH_PREFIX
+              value: {{ quote . }}
+            {{- end }}
             {{- end }}
             - name: THALWEG_CONTROLLERS
               value: {{ include "thalweg.controllers" . }}
