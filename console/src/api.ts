@@ -38,17 +38,22 @@ export interface Failure {
   advice: string;
 }
 
+/** Begins a message with a capital letter, unless its first word may be a name. */
+function sentence(text: string): string {
+  const word = /^(?:an?|the|this|there|no|too|use|send|call|name|write|topic|partition|group|broker|pages|only)(?= )/;
+  return text.replace(word, (first) => first.charAt(0).toUpperCase() + first.slice(1));
+}
+
 /** Describes whatever a call has thrown. */
 export function toFailure(thrown: unknown): Failure {
   const error = ConnectError.from(thrown);
-  const sentence = (text: string): string => text.replace(/^[a-z](?=[a-z]*[ :,])/, (letter) => letter.toUpperCase());
   const message = sentence(error.rawMessage);
   if (error.cause instanceof Undelivered) return { kind: "other", message, advice: sentence(error.cause.advice) };
   switch (error.code) {
     case Code.PermissionDenied:
       return { kind: "refused", message, advice: "Ask an administrator for this right." };
     case Code.NotFound:
-      return { kind: "missing", message, advice: "It may have been deleted." };
+      return { kind: "missing", message, advice: "Check its name. It may have been deleted." };
     default:
       return { kind: error.code === Code.ResourceExhausted ? "throttled" : "other", message, advice: "" };
   }

@@ -76,9 +76,9 @@ export function recordOf({ key, value, headers }: RecordDraft) {
     key: bytesOf(key, "The key"),
     value: bytesOf(value, "The value"),
     headers: headers.map((header, index) => {
-      const name = bytesOf(header.name, `The name of header ${index + 1}`) ?? new Uint8Array();
+      const name = bytesOf(header.name, `Header ${index + 1}`) ?? new Uint8Array();
       const rawKey = toText(name) === undefined ? name : undefined;
-      return { key: toAnyText(name), rawKey, value: bytesOf(header.value, `Header ${index + 1}`) };
+      return { key: toAnyText(name), rawKey, value: bytesOf(header.value, `Content ${index + 1}`) };
     }),
   };
 }

@@ -1,6 +1,6 @@
 /** Takes records out of the list: into a file, or into another topic. */
 import { base64Encode } from "@bufbuild/protobuf/wire";
-import { producer } from "./api.js";
+import { producer, toFailure } from "./api.js";
 import { sizeOf } from "./browse.js";
 import { bytes, count } from "./format.js";
 import { Reader, type Row, type Source, type Start } from "./reader.js";
@@ -85,6 +85,14 @@ function* writesOf(rows: Row[]): Generator<Row[]> {
   if (group[0]) yield group;
 }
 
+/** The error for rows of one partition. It names the largest, because that may be what the topic refuses. */
+function failure(message: string, rows: Row[]): Error {
+  const [largest] = rows.toSorted((one, other) => sizeOf(other) - sizeOf(one));
+  if (!largest) return new Error(message);
+  const place = `offset ${count(largest.record.offset)} of partition ${largest.partition}`;
+  return new Error(`${message}. The largest record of this write is at ${place}, with ${bytes(sizeOf(largest))}.`);
+}
+
 /** Writes the rows, and calls `onWritten` with those that are acknowledged. Throws at the first failure. */
 export async function copyTo(
   target: Target,
@@ -101,13 +109,22 @@ export async function copyTo(
       timestampMs: target.keepsTimes && timestampMs >= 0n ? timestampMs : undefined,
     }));
     const partition = target.keepsPartitions ? group[0]?.partition : undefined;
-    const { positions, results } = await producer.produce({
-      topic: target.topic,
-      partition,
-      payload: { case: "records", value: { records } },
-    });
-    onWritten(group.filter((_, index) => (positions[index]?.offset ?? -1n) >= 0n));
-    const failed = results.find((result) => result.error)?.error;
-    if (failed) throw new Error(failed.message);
+    const { positions, results } = await producer
+      .produce({
+        topic: target.topic,
+        partition,
+        payload: { case: "records", value: { records } },
+      })
+      .catch((error: unknown) => {
+        throw failure(toFailure(error).message, group);
+      });
+    const isWritten = (index: number): boolean => (positions[index]?.offset ?? -1n) >= 0n;
+    onWritten(group.filter((_, index) => isWritten(index)));
+    const error = results.find((result) => result.error)?.error;
+    if (error)
+      throw failure(
+        error.message,
+        group.filter((_, index) => !isWritten(index)),
+      );
   }
 }

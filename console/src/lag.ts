@@ -13,6 +13,8 @@ const TREND_MS = 30_000;
 /** The epoch of a static member that has stopped for now. */
 const AWAY = -2;
 
+const NOTHING_TO_DO = "There is nothing to do.";
+
 /** One possible finding. `behind` begins a sentence about the lag. */
 type Check = (progress: Progress, behind: string) => Finding | undefined;
 
@@ -52,7 +54,7 @@ const noMembers: Check = ({ group, samples }, behind) => {
   if (moves.length > 1 && (moves.at(-1)?.at ?? 0) > Date.now() - STUCK_MS) {
     return neutral(`${behind}. It has no members, but its offsets advance.`, ofProgram);
   }
-  if (group.groupEpoch === 0) {
+  if (group.neverJoined) {
     return neutral(
       `${behind}. It has never had a member, and its last commit was ${ago(lastCommit(group) ?? 0)}.`,
       ofProgram,
@@ -106,8 +108,10 @@ const tooSlow: Check = ({ group, samples }, behind) => {
   const earlier = moves.findLast((sample) => newest && sample.at <= newest.at - TREND_MS);
   if (earlier?.lag === undefined || newest?.lag === undefined || newest.at < Date.now() - TREND_MS) return undefined;
   const [least, growth] = [earlier.lag, newest.lag - earlier.lag];
-  const hasShrunk = samples.some((sample) => sample.at > earlier.at && (sample.lag ?? 0) <= least);
-  if (hasShrunk || growth <= (newest.end - earlier.end) / 10) return undefined;
+  const hasShrunk = moves.some((sample) => sample.at > earlier.at && (sample.lag ?? 0) <= least);
+  // More than was written is the backlog of a partition that has got its first commit.
+  const written = newest.end - earlier.end;
+  if (hasShrunk || growth <= written / 10 || growth > written) return undefined;
   const more = group.members.length < group.partitions.length ? "members" : "partitions and members";
   return warning(
     `${behind}, and the lag has grown by ${count(growth)}: producers are faster than its members.`,
@@ -130,7 +134,7 @@ const uncommitted: Check = ({ group }) => {
   )}.`;
   const owner = group.partitions.find((one) => one.topic === first.topic && one.partition === partition)?.memberId;
   const cause = owner
-    ? `The member ${owner} has started at the end, or has not got past its first record.`
+    ? `The member ${owner} may commit rarely or never, may have started at the end, or may hang on its first record.`
     : "No member reads there now.";
   return neutral(state, `So the lag there is not known. ${cause}`);
 };
@@ -143,12 +147,16 @@ const moving: Check = ({ samples }, behind) => {
 };
 
 const deleted: Check = ({ group }) => {
-  const missed = sum(
-    group.partitions,
+  const gaps = group.partitions.map(
     ({ committedOffset, logEndOffset = 0n, lag = 0n }) => logEndOffset - lag - (committedOffset ?? logEndOffset),
   );
-  const state = `Nothing is left to read, but up to ${plural(missed, "record was", "records were")} deleted before the group read that far.`;
-  return missed > 0 ? warning(state, "If it needs all records, keep them for longer.") : undefined;
+  const missed = sum(gaps, (gap) => gap);
+  if (gaps.some((gap) => gap > 1n)) {
+    const state = `Nothing is left to read, but up to ${count(missed)} records were deleted before the group read that far.`;
+    return warning(state, "If it needs all records, keep them for longer.");
+  }
+  const next = `It had not passed the last offset of ${plural(missed, "partition")}, which is deleted. That was a record, or the marker of a transaction.`;
+  return missed > 0 ? neutral("Nothing is left to read.", next) : undefined;
 };
 
 const onlyMarkers: Check = ({ group, partitions }) => {
@@ -162,8 +170,15 @@ const onlyMarkers: Check = ({ group, partitions }) => {
   };
 };
 
-/** The most urgent finding about a group. */
-export function explainLag(progress: Progress): Finding {
+/** The most urgent finding about a group. With `mayMissTopics`, the user may lack the right to see some of its topics. */
+export function explainLag(progress: Progress, mayMissTopics: boolean): Finding {
+  const finding = findCause(progress);
+  if (!mayMissTopics || finding.tone !== "good") return finding;
+  const more = finding.next === NOTHING_TO_DO ? "" : ` ${finding.next}`;
+  return { ...finding, next: `This holds for the topics that you may see.${more}` };
+}
+
+function findCause(progress: Progress): Finding {
   const { group, partitions } = progress;
   const behind = `The group is ${group.uncommitted.length > 0 ? "at least " : ""}${plural(totalLag(group) ?? 0, "record")} behind`;
   const waits = partitions.some(isWaiting);
@@ -174,7 +189,9 @@ export function explainLag(progress: Progress): Finding {
     const finding = check(progress, behind);
     if (finding) return finding;
   }
-  if (!waits) return { tone: "good", state: "The group has read everything.", next: "There is nothing to do." };
+  if (!waits) return { tone: "good", state: "The group has read everything.", next: NOTHING_TO_DO };
   const state = `${behind}. Its last commit was ${ago(lastCommit(group) ?? 0)}.`;
+  if (partitions.every(({ ahead }) => !ahead))
+    return neutral(state, "The brokers do not tell whether records follow, or only markers of transactions.");
   return neutral(state, `Keep this view open: within ${duration(STUCK_MS)} it shows whether the offsets move.`);
 }

@@ -10,8 +10,10 @@ const FIRST_RECORDS = 100;
 const MOST_RECORDS = 10_000;
 /** A reader of new records gets at most this many of a partition at once, and skips the older ones. */
 const MAX_LIVE_RECORDS = 200;
-/** The wait after the user's quota is used up, in milliseconds. */
-const THROTTLED_MS = 1000;
+/** The wait before a call is repeated, in milliseconds. */
+const RETRY_MS = 1000;
+/** A partition is given up after this many errors in a row that may pass, as during an election. */
+const MAX_FAILURES = 8;
 
 /** A record with its partition, and with what has become of its transaction. */
 export interface Row {
@@ -47,6 +49,7 @@ interface Part extends Required<Range> {
   reached?: bigint;
   /** The matches that are not returned yet. The next one is the last. */
   found: Row[];
+  failures: number;
 }
 
 const least = (one: bigint, other: bigint): bigint => (one < other ? one : other);
@@ -70,7 +73,7 @@ async function search(
       return (await consumer.search(request, { signal })).results;
     } catch (error) {
       if (toFailure(error).kind !== "throttled" || signal.aborted) throw error;
-      await pause(THROTTLED_MS, signal);
+      await pause(RETRY_MS, signal);
     }
   }
 }
@@ -134,7 +137,7 @@ export class Reader {
       const wanted = start.from === "offset" ? start.at : (byTime[index]?.offset ?? 0n);
       const firstOffset = wanted < 0n ? end : least(most(logStartOffset, wanted), end);
       if (failure) failed.push(failure.message);
-      else parts.push({ partition, firstOffset, endOffset: end, liveOffset: end, found: [] });
+      else parts.push({ partition, firstOffset, endOffset: end, liveOffset: end, found: [], failures: 0 });
     }
     const reader = new Reader(source, parts, start.from === "newest");
     if (failed[0]) reader.notes.add(`${plural(failed.length, "partition")} cannot be read: ${failed[0]}`);
@@ -192,12 +195,14 @@ export class Reader {
       part.reached = result.reachedTimestampMs ?? part.reached;
       this.total -= Number(deletedOffsets);
       if (deletedOffsets > 0n) this.notes.add("The oldest records were deleted before they were read.");
-      if (error) {
+      part.failures = error ? part.failures + 1 : 0;
+      if (error && (!error.retriable || part.failures >= MAX_FAILURES)) {
         this.notes.add(`The rest of partition ${part.partition} cannot be read: ${error.message}`);
         this.total -= sizeOf(part);
         part.firstOffset = part.endOffset;
       }
     }
+    if (results.some(({ error }) => error?.retriable)) await pause(RETRY_MS, signal);
     this.recordsAtOnce = Math.min(this.recordsAtOnce * 2, MOST_RECORDS);
   }
 

@@ -130,7 +130,7 @@ test("users, rules and quotas are changed within the user's rights, and an ended
   visit(secured, "access", async (page) => {
     const dialog = page.getByRole("dialog");
     const submit = async (fields, label, outcome) => {
-      for (const [name, text] of Object.entries(fields)) await dialog.getByLabel(name).fill(text);
+      for (const [name, text] of Object.entries(fields)) await dialog.getByLabel(name, { exact: true }).fill(text);
       await audit(page);
       await button(dialog, label).click();
       await sees(page, outcome);
@@ -143,8 +143,7 @@ test("users, rules and quotas are changed within the user's rights, and an ended
     await submit({ Name: "dora", "New password": PASSWORD }, "Create", "Created user:dora.");
     await button(page, "Add rule").click();
     await submit({ Who: "dora", "Its name": "salaries" }, "Save", "Ask an administrator");
-    await dialog.getByLabel("begin with").check();
-    await submit({ "Its name": "team-" }, "Save", "Saved the rule: allow user:dora");
+    await submit({ "Its name": "team-*" }, "Save", /Saved the rule: allow user:dora .* begins with team-/);
     await page.getByRole("button", { name: /^Edit allow user:dora/ }).click();
     await dialog.getByLabel("Operation").selectOption("write");
     await submit({}, "Save", "Saved the rule: allow user:dora “write”");

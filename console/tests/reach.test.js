@@ -96,7 +96,9 @@ function startNginx(brokers) {
       server { ${listen} default_type text/html; return 200 "<title>Another site</title>"; }
       ${servers.join("\n")} }`,
   );
-  children.push(spawn(process.env.NGINX, ["-p", folder, "-e", "stderr", "-c", "nginx.conf"], { stdio: "inherit" }));
+  children.push(
+    spawn(process.env.NGINX_PROGRAM, ["-p", folder, "-e", "stderr", "-c", "nginx.conf"], { stdio: "inherit" }),
+  );
   return until(() => curl(`http://shop.test:${plainPort}`).catch(() => false));
 }
 
@@ -127,8 +129,13 @@ const echo = (page, base, token) =>
     ([url, token]) =>
       new Promise((resolve, reject) => {
         const events = new EventSource(`${url}?access_token=${token}`);
-        const options = { method: "POST", body: "echo", headers: { authorization: `Bearer ${token}` } };
-        events.addEventListener("heartbeat", () => fetch(url, options).catch(reject), { once: true });
+        const isConsole = url.startsWith(`${location.origin}/`);
+        const headers = { authorization: `Bearer ${token}`, ...(isConsole && { "thalweg-console": "1" }) };
+        const write = () => fetch(url, { method: "POST", body: "echo", headers });
+        events.addEventListener("heartbeat", () => write().then(({ ok, status }) => ok || reject(status), reject), {
+          once: true,
+        });
+        setTimeout(() => reject(new Error("no record has arrived")), 30_000);
         events.onerror = () => reject(new Error("the stream has failed"));
         events.onmessage = ({ data }) => resolve(events.close() ?? JSON.parse(data).value);
       }),
@@ -173,16 +180,16 @@ for (const { name, hasTls, hasAccess, url } of brokers) {
       if (address === url && version === "2" && !hasTls) return;
       const visit = async (page) => {
         await page.goto(`${address}#/topics/orders`);
+        await page.getByRole("heading").first().waitFor();
+        const protocol = await page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol");
+        // Chromium does not always tell it of a connection without TLS, which has HTTP/1.1.
+        if (address.startsWith("https")) assert.equal(protocol, version === "2" ? "h2" : "http/1.1");
         if (hasAccess) {
           await button(page, "Use a token instead").click();
           await page.getByLabel("Token").fill(LARGE_TOKEN);
           await button(page, "Log in").click();
         }
         await link(page, value).waitFor();
-        assert.equal(
-          await page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol"),
-          version === "2" ? "h2" : "http/1.1",
-        );
         assert.equal(await echo(page, base, ADMIN_TOKEN), "echo");
       };
       await inPage(visit, version === "2" ? browser : withoutHttp2);

@@ -99,7 +99,7 @@ test("the form writes null, bytes and rows of headers", () =>
     await button(field("Key"), "Hex").click();
     await field("Key").getByRole("textbox").fill("00 0");
     await button(dialog, "Add a header").click();
-    await field("Name of header 1").getByRole("textbox").fill("a: b ");
+    await field("Header 1").getByRole("textbox").fill("a: b ");
     await button(dialog, "Write").click();
     await sees(dialog, "The key must be pairs of hexadecimal digits");
     await audit(page);

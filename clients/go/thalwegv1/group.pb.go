@@ -3422,7 +3422,9 @@ type GroupDescription struct {
 	ProtocolType string `protobuf:"bytes,10,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
 	// Where the group's position is not known, in the topics of `partitions`. With any entry, the sum of the
 	// partitions' lags may be too low.
-	Uncommitted   []*UncommittedPartitions `protobuf:"bytes,11,rep,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	Uncommitted []*UncommittedPartitions `protobuf:"bytes,11,rep,name=uncommitted,proto3" json:"uncommitted,omitempty"`
+	// Whether no member has ever joined. All its offsets were then committed from outside.
+	NeverJoined   bool `protobuf:"varint,12,opt,name=never_joined,json=neverJoined,proto3" json:"never_joined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3532,6 +3534,13 @@ func (x *GroupDescription) GetUncommitted() []*UncommittedPartitions {
 		return x.Uncommitted
 	}
 	return nil
+}
+
+func (x *GroupDescription) GetNeverJoined() bool {
+	if x != nil {
+		return x.NeverJoined
+	}
+	return false
 }
 
 // The partitions of a topic in which a group has no committed offset, except those that are known to be empty.
@@ -4713,7 +4722,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\vGroupResult\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x122\n" +
 	"\x05group\x18\x02 \x01(\v2\x1c.thalweg.v1.GroupDescriptionR\x05group\x12'\n" +
-	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xf6\x03\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x99\x04\n" +
 	"\x10GroupDescription\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x1f\n" +
@@ -4729,7 +4738,8 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"partitions\x12#\n" +
 	"\rprotocol_type\x18\n" +
 	" \x01(\tR\fprotocolType\x12C\n" +
-	"\vuncommitted\x18\v \x03(\v2!.thalweg.v1.UncommittedPartitionsR\vuncommitted\"x\n" +
+	"\vuncommitted\x18\v \x03(\v2!.thalweg.v1.UncommittedPartitionsR\vuncommitted\x12!\n" +
+	"\fnever_joined\x18\f \x01(\bR\vneverJoined\"x\n" +
 	"\x15UncommittedPartitions\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +

@@ -109,12 +109,19 @@ export function encode(message: Message, own?: Span): WireRecord {
     $typeName: "thalweg.v1.Record",
     key: copy(message.key),
     value: copy(message.value),
-    headers: headers.map(([key, value]) => ({ $typeName: "thalweg.v1.Header", key: String(key), value: copy(value) })),
+    headers: headers.map(([key, value]) => ({
+      $typeName: "thalweg.v1.Header",
+      key: String(key),
+      value: copy(value),
+      rawKey: NO_BYTES,
+    })),
     timestampMs: message.timestampMs === undefined ? undefined : BigInt.asIntN(64, BigInt(message.timestampMs)),
     offset: 0n,
     timestampType: 0,
   };
 }
+
+const NO_BYTES = new Uint8Array();
 
 function copy(data: Data | undefined): Buffer | undefined {
   if (data === null || data === undefined) return undefined;

@@ -150,7 +150,7 @@ function Members({ group }: { group: GroupDescription }): JSX.Element {
       rows={group.members}
       columns={columns}
       keyOf={(member) => member.memberId}
-      empty={<Empty title="No consumer is running." />}
+      empty={<Empty title="The group has no members." />}
     />
   );
 }
@@ -167,6 +167,7 @@ export function Group({ id }: { id: string }): JSX.Element {
     INTERVAL_MS,
   );
   const caller = useContext(Caller);
+  const isLimited = !!caller?.principal && !caller.isSuperUser;
   const described = watched.value?.group;
   const actions = described && (
     <>
@@ -190,7 +191,7 @@ export function Group({ id }: { id: string }): JSX.Element {
       <Loaded from={watched}>
         {({ group, partitions, samples }) => (
           <>
-            {!watched.failure && <Banner {...explainLag({ group, partitions, samples })} />}
+            {!watched.failure && <Banner {...explainLag({ group, partitions, samples }, isLimited)} />}
             <Stats
               items={[
                 ["State", <GroupBadge key="state" state={group.state} />],
@@ -208,10 +209,7 @@ export function Group({ id }: { id: string }): JSX.Element {
             <Card title="Lag since this view was opened">
               <Chart samples={samples} format={compact} lines={[["Records behind", (sample) => sample.lag]]} />
             </Card>
-            <Card
-              title="Offsets"
-              actions={caller?.principal && !caller.isSuperUser && <small>Only topics that you may see</small>}
-            >
+            <Card title="Offsets" actions={isLimited && <small>Only topics that you may see</small>}>
               <Offsets group={group} onChanged={watched.reload} />
             </Card>
             <Card title="Members">

@@ -29,7 +29,7 @@ function columnsOf({ keys, values }: Params): Column<Row>[] {
       ({ record: { timestampMs = -1n } }) => <time title={exactTime(timestampMs)}>{localTime(timestampMs)}</time>,
       "time wide-only",
     ],
-    ["Partition", (row) => row.partition, "number small-number wide-only"],
+    ["Partition", (row) => row.partition, "number small-number"],
     ["Offset", ({ record }) => count(record.offset), "number offset"],
     [
       "Key",
@@ -91,7 +91,7 @@ function Options({ params }: { params: Params }): JSX.Element {
       </dl>
       <div class="toolbar bare">
         {choice("Keys as", "keys")}
-        {choice("Contents as", "values")}
+        {choice("Values as", "values")}
       </div>
     </details>
   );

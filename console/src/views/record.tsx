@@ -132,10 +132,11 @@ function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: s
 
 /** The value of a header. Libraries put offsets and times there as binary numbers. */
 function HeaderValue({ data }: { data: Uint8Array }): JSX.Element {
+  const text = data.length <= 2000 && !isBinary(data, data.length) && visible(toAnyText(data));
   const number = data.length >= 4 && isBinary(data, data.length) && toNumber(data, "Integer");
   return (
     <>
-      <code>{preview(data, 2001)}</code> {number && <None>= {number}</None>}
+      <code>{text || preview(data, 2001)}</code> {number && <None>= {number}</None>}
     </>
   );
 }

@@ -41,10 +41,9 @@ function effect({ before, after, error }: ResetResult): JSX.Element | string {
 }
 
 const COLUMNS: Column<ResetResult>[] = [
-  ["Topic", (row) => row.topic, "name"],
-  ["Partition", (row) => row.partition, "number"],
-  ["Now", (row) => (row.before === undefined ? <None /> : count(row.before)), "number"],
-  ["New", (row) => (row.error ? <None /> : count(row.after)), "number"],
+  ["Partition", (row) => `${row.topic} ${row.partition}`, "name"],
+  ["Now", (row) => (row.before === undefined ? <None /> : count(row.before)), "number wide-only"],
+  ["New", (row) => (row.error ? <None /> : count(row.after)), "number wide-only"],
   ["Effect", effect, "prose"],
 ];
 

@@ -107,7 +107,7 @@ function CopyDialog(props: SearchProps & Closable): JSX.Element {
       const state = `${count(done.size)} of ${plural(rows.length, "record")} are acknowledged.`;
       if (signal.aborted) toast(`Stopped. ${state}`);
       throw new Error(
-        `${toFailure(error).message} — ${state} Send goes on with the others; after a timeout, some may then be written twice.`,
+        `${toFailure(error).message} ${state} Send tries the rest again, and can then repeat some of this write.`,
       );
     });
     return `Sent ${plural(rows.length, "record")} to ${target.topic}.`;

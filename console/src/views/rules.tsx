@@ -1,13 +1,13 @@
 /** The access rules, and their changes. */
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useContext, useState } from "preact/hooks";
 import { AccessOperation, type AccessRule, PatternType, ResourceType } from "../../gen/access_pb.js";
 import { access, toFailure } from "../api.js";
 import { plural } from "../format.js";
 import { useLoad } from "../load.js";
-import { MANAGE_ACCESS, operationName, principalOf, resourceKind } from "../rights.js";
-import { type Closable, Dialog, Field, Tick, useActions, type Values } from "../ui/form.js";
-import { Badge, Card, Empty, Loaded, Name } from "../ui/parts.js";
+import { Caller, MANAGE_ACCESS, operationName, principalOf, resourceKind } from "../rights.js";
+import { type Closable, Dialog, Field, useActions, type Values } from "../ui/form.js";
+import { Badge, Banner, Card, Empty, Loaded, Name } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import type { ListProps } from "./users.js";
 
@@ -31,17 +31,38 @@ export function ruleText(rule: Rule): string {
   return `${rule.deny ? "deny" : "allow"} ${rule.principal} “${operationName(rule.operation)}” on ${resourceText(rule)}`;
 }
 
-/** The rule that the fields describe. */
-function ruleOf({ who, effect, operation, kind, name = "", prefixed }: Values): Rule {
+/** The name as the command line writes it: a prefix ends with `*`. */
+function typedName({ patternType, resourceName }: Rule): string {
+  return patternType === PatternType.PREFIXED ? `${resourceName}*` : resourceName;
+}
+
+/** The rule that the fields describe. A name that is not edited keeps the meaning that it has in the `old` rule. */
+function ruleOf({ who, effect, operation, kind, name = "" }: Values, old?: Rule): Rule {
   const isCluster = Number(kind) === ResourceType.CLUSTER;
+  const isKept = old && name === typedName(old);
+  const isPrefix = !isCluster && (isKept ? old.patternType === PatternType.PREFIXED : /.\*$/.test(name));
   return {
     principal: principalOf(who),
     deny: effect === "deny",
     operation: Number(operation),
     resourceType: Number(kind),
-    patternType: prefixed && !isCluster ? PatternType.PREFIXED : PatternType.LITERAL,
-    resourceName: isCluster ? "" : name,
+    patternType: isPrefix ? PatternType.PREFIXED : PatternType.LITERAL,
+    resourceName: isCluster ? "" : name.slice(0, isPrefix ? -1 : undefined),
   };
+}
+
+/** Warns before a user changes a rule that applies to themselves. */
+function OwnRule({ rule }: { rule?: Rule }): JSX.Element | null {
+  const { principal, roles = [], isSuperUser } = useContext(Caller) ?? {};
+  const own = [principal, "*", ...roles.map((role) => `role:${role}`)];
+  if (isSuperUser || !rule || rule.deny || !own.includes(rule.principal)) return null;
+  return (
+    <Banner
+      tone="warning"
+      state="This rule gives you a right."
+      next="Without it, you may not be able to add it again."
+    />
+  );
 }
 
 interface RuleProps extends Closable {
@@ -53,7 +74,7 @@ interface RuleProps extends Closable {
 function RuleDialog({ rule: old, onDone, close }: RuleProps): JSX.Element {
   const [values, setValues] = useState<Values>();
   const save = async (final: Values): Promise<string> => {
-    const rule = ruleOf(final);
+    const rule = ruleOf(final, old);
     // In this order, a rule that denies has no gap.
     await access.addAccessRules({ rules: [rule] });
     if (old && ruleText(old) !== ruleText(rule)) {
@@ -64,7 +85,7 @@ function RuleDialog({ rule: old, onDone, close }: RuleProps): JSX.Element {
     onDone();
     return `Saved the rule: ${ruleText(rule)}.`;
   };
-  const rule = values ? ruleOf(values) : old;
+  const rule = values ? ruleOf(values, old) : old;
   const operations = new Set([...OPERATIONS, AccessOperation.ALL, old?.operation ?? READ]);
   return (
     <Dialog
@@ -74,6 +95,7 @@ function RuleDialog({ rule: old, onDone, close }: RuleProps): JSX.Element {
       onSubmit={save}
       close={close}
     >
+      <OwnRule rule={old} />
       <div class="columns">
         <Field label="Who" hint="A user, role:NAME, cert:NAME, or * for everyone.">
           <input name="who" defaultValue={old?.principal} required autocomplete="off" autocapitalize="none" />
@@ -104,16 +126,9 @@ function RuleDialog({ rule: old, onDone, close }: RuleProps): JSX.Element {
         </Field>
       </div>
       {rule?.resourceType !== ResourceType.CLUSTER && (
-        <>
-          <Field label="Its name" hint="* alone stands for all.">
-            <input name="name" defaultValue={old?.resourceName} required autocomplete="off" autocapitalize="none" />
-          </Field>
-          <Tick
-            name="prefixed"
-            label="All whose names begin with it"
-            isOn={old?.patternType === PatternType.PREFIXED}
-          />
-        </>
+        <Field label="Its name" hint="shop-* stands for all names that begin with shop-, and * for all.">
+          <input name="name" defaultValue={old && typedName(old)} required autocomplete="off" autocapitalize="none" />
+        </Field>
       )}
       <p class="check" role="status">
         {rule && <Name text={`The rule: ${ruleText(rule)}.`} />}
@@ -130,6 +145,7 @@ function RemoveDialog({ rule, onDone, close }: Required<RuleProps>): JSX.Element
   };
   return (
     <Dialog title="Remove the rule" submit="Remove" isDangerous onSubmit={remove} close={close}>
+      <OwnRule rule={rule} />
       <p>
         <Name text={ruleText(rule)} />
       </p>

@@ -52,7 +52,7 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
           row ? (
             <>
               <p>
-                The group will go on behind offset {count(row.record.offset)}, of{" "}
+                The group will go on after offset {count(row.record.offset)}, of{" "}
                 {localTime(row.record.timestampMs ?? -1n)}.
                 {at.committedOffset === undefined && " It has no committed offset here, so this is the oldest record."}
               </p>

@@ -136,8 +136,8 @@ export function Users({ matches }: ListProps): JSX.Element {
       "name",
     ],
     ["Roles", ({ roles }) => (roles.length > 0 ? <Name text={roles.join(", ")} /> : <None />), "name"],
-    ["Password set", (user) => <Ago ms={user.password?.passwordSetAtMs} />, "number"],
-    ["Tokens", (user) => user.tokens, "number"],
+    ["Password set", (user) => <Ago ms={user.password?.passwordSetAtMs} />, "number wide-only"],
+    ["Tokens", (user) => user.tokens, "number wide-only"],
     ["Actions", actions, "actions-cell"],
   ];
   return (

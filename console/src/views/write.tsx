@@ -37,13 +37,13 @@ function HeaderRows({
       {headers.slice(0, MAX_HEADER_ROWS).map((header, index) => (
         <div key={header.id} class="header-row">
           <BytesField
-            label={`Name of header ${index + 1}`}
+            label={`Header ${index + 1}`}
             isRequired
             draft={header.name}
             onChange={(name) => onChange(headers.with(index, { ...header, name }))}
           />
           <BytesField
-            label={`Content of header ${index + 1}`}
+            label={`Content ${index + 1}`}
             draft={header.value}
             onChange={(value) => onChange(headers.with(index, { ...header, value }))}
           />

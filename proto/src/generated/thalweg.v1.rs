@@ -9663,6 +9663,9 @@ pub struct GroupDescription {
     /// partitions' lags may be too low.
     #[prost(message, repeated, tag = "11")]
     pub uncommitted: ::prost::alloc::vec::Vec<UncommittedPartitions>,
+    /// Whether no member has ever joined. All its offsets were then committed from outside.
+    #[prost(bool, tag = "12")]
+    pub never_joined: bool,
 }
 /// The partitions of a topic in which a group has no committed offset, except those that are known to be empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -47,7 +47,7 @@ enum Part {
 
 #[derive(Debug, Clone)]
 enum Test {
-    Contains(Text),
+    Contains(Box<Text>),
     Compare(Comparison),
 }
 

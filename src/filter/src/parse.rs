@@ -33,7 +33,7 @@ fn condition(rest: &mut &str) -> Result<Condition, String> {
         }
         if let Some(text) = after.strip_prefix(':') {
             *rest = text.trim_start_matches(|sign| sign == ' ' && !text.starts_with(AND));
-            return Ok(Condition { part, test: Test::Contains(Text::new(until_and(rest))?) });
+            return Ok(Condition { part, test: Test::Contains(Text::new(until_and(rest)).into()) });
         }
         let operator =
             OPERATORS.iter().find_map(|(sign, holds)| Some((after.trim_start().strip_prefix(sign)?, holds)));
@@ -46,7 +46,7 @@ fn condition(rest: &mut &str) -> Result<Condition, String> {
             return Ok(Condition { part, test: Test::Compare(comparison) });
         }
     }
-    Ok(Condition { part: Part::Any, test: Test::Contains(Text::new(until_and(rest))?) })
+    Ok(Condition { part: Part::Any, test: Test::Contains(Text::new(until_and(rest)).into()) })
 }
 
 /// Takes the name of a part, such as `value.customer.id`.

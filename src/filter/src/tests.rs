@@ -30,6 +30,7 @@ fn text_is_found_whatever_json_has_escaped() {
         &["Zurich", "Zörich", "https://b"],
     );
     check(r#"{"body":"{\"city\":\"Z\\u00fcrich\"}"}"#, &[r#""city": "Zürich""#], &[]);
+    check(r#""x\u0020y\u0041" C:\new"#, &["x ya", "new", r"c:\NEW"], &[]);
     check("Zürich \u{1b}[0m \u{202e}", &[r"z\u00DCrich", "␛[0m", r"\u202e"], &["␇"]);
 }
 
@@ -44,7 +45,7 @@ fn json_is_found_in_any_formatting() {
 #[test]
 fn bytes_are_found_as_digits_and_as_numbers() {
     check(b"\xff\xfe<\0", &["ff fe 3c", "FFFE", "0x3c00", "3c"], &["fe ff", "f f"]);
-    check("AB", &["41 42", "0x41"], &["4142", "41", "16706"]);
+    check("AB", &["41 42", "0x41", "16706"], &["4142", "41", "value=16706"]);
     check(300_i64.to_be_bytes(), &["300", "value=300", "value>299", "01 2c"], &["30", "value<300"]);
     check((-2_i32).to_be_bytes(), &["value=-2", "value<0"], &["value=2"]);
     check(0.1_f32.to_be_bytes(), &["value=0.1"], &["value=0.2"]);
@@ -80,6 +81,7 @@ fn fields_of_json_are_compared() {
             "value.at>5",
         ],
     );
+    check(r#"{"a":"abc","b":{"c":1}}"#, &["value.a!=50"], &["value.a>50", "value.b>50", "value.a<50"]);
     check(r#"{"id":1"#, &[], &["value.id=1"]);
     check(format!("{}{{\"id\":1}}{}", "[".repeat(100_000), "]".repeat(100_000)), &[], &["value.id=1"]);
 }

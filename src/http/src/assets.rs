@@ -34,7 +34,7 @@ static COMPRESSED: LazyLock<[Option<Bytes>; FILES.len()]> = LazyLock::new(|| {
 });
 
 /// The answer, if the request asks for one of the files. They need no credential.
-pub(crate) fn answer(request: &Request<Body>) -> Option<Response<Body>> {
+pub(crate) fn answer(request: &Request<()>) -> Option<Response<Body>> {
     let index = FILES.iter().position(|(path, ..)| *path == request.uri().path())?;
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return None;

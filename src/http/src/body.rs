@@ -7,7 +7,7 @@ use flate2::bufread::MultiGzDecoder;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http::request::Parts;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Limited};
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,8 @@ const RECORDS_AT_ONCE: usize = 200_000;
 const MAX_GZIP_RATIO: usize = 1_032;
 /// The longest wait for memory.
 const WAIT_LIMIT: Duration = Duration::from_secs(10);
+/// The longest wait for a body that is not needed.
+const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 /// The longest time for a whole body.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
@@ -66,7 +68,7 @@ impl Bodies {
         &self,
         upstream: Upstream,
         head: &Parts,
-        body: Body,
+        body: &mut Body,
     ) -> Result<HeldBody, HttpError> {
         let (is_gzip, max_bytes) = (is_gzip(head)?, self.max_bytes);
         let (mut reader, mut room) = (Reader::new(head, body, max_bytes)?, None);
@@ -158,13 +160,21 @@ async fn reserve(
 }
 
 /// Reads a body that has no records.
-pub(crate) async fn read_small(head: &Parts, body: Body) -> Result<Bytes, HttpError> {
+pub(crate) async fn read_small(head: &Parts, body: &mut Body) -> Result<Bytes, HttpError> {
     let mut reader = Reader::new(head, body, SMALL_BYTES)?;
     reader.read_up_to(SMALL_BYTES).await?;
     match is_gzip(head)? {
         true => inflate(&reader.bytes, SMALL_BYTES)?
             .ok_or_else(|| too_large(SMALL_BYTES, " when it is decompressed")),
         false => Ok(reader.bytes.freeze()),
+    }
+}
+
+/// Waits a moment for the end of a small body that was not read. Otherwise HTTP/2 resets the stream after the answer,
+/// and some clients then report that in place of the answer.
+pub(crate) async fn discard(body: Body) {
+    if !http_body::Body::is_end_stream(&body) {
+        let _ = timeout(DISCARD_LIMIT, Limited::new(body, SMALL_BYTES).collect()).await;
     }
 }
 
@@ -179,15 +189,15 @@ fn too_large(max_bytes: usize, when: &str) -> HttpError {
 }
 
 /// A body, and what has arrived of it.
-struct Reader {
-    body: Body,
+struct Reader<'a> {
+    body: &'a mut Body,
     bytes: BytesMut,
     max_bytes: usize,
     deadline: Instant,
 }
 
-impl Reader {
-    fn new(head: &Parts, body: Body, max_bytes: usize) -> Result<Reader, HttpError> {
+impl<'a> Reader<'a> {
+    fn new(head: &Parts, body: &'a mut Body, max_bytes: usize) -> Result<Reader<'a>, HttpError> {
         match announced(head) {
             Some(len) if len > max_bytes => Err(too_large(max_bytes, "")),
             _ => {

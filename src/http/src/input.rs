@@ -4,7 +4,11 @@ use crate::body::as_utf8;
 use crate::error::HttpError;
 use thalweg_json::walk;
 
-/// What the body is.
+/// How the lines of a read begin that are not records.
+const NOTICES: [&str; 3] =
+    [r#"{"error":{"code":"#, r#"{"skipped":{"partition":"#, r#"{"heartbeat":{"from":"#];
+
+/// The form of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Input {
     /// One value.
@@ -31,11 +35,12 @@ impl Input {
         }
     }
 
-    /// What JSON lines are if the request does not say. They are a sender's own only if none of them is a record, so a
-    /// damaged export stays an error.
-    pub(crate) fn of_json_lines(body: &[u8]) -> Input {
+    /// Whether JSON lines are an export, and not a sender's own. One line of an export is enough, so that a damaged
+    /// export stays an error.
+    pub(crate) fn is_export(body: &[u8]) -> bool {
+        let is_notice = |json: &str| NOTICES.iter().any(|start| json.starts_with(start));
         let mut values = walk::values(json_text(body).unwrap_or_default()).map_while(Result::ok);
-        if values.any(|json| thalweg_json::is_record(json.as_bytes())) { Input::Json } else { Input::Values }
+        values.any(|json| is_notice(json) || thalweg_json::is_record(json.as_bytes()))
     }
 
     /// Calls `visit` with the bytes of each record. Its error says why they are not a record.

@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 use guard::Caller;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::request::Parts;
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use query::Query;
 use std::sync::Arc;
@@ -66,7 +66,12 @@ impl Front {
     }
 
     /// Answers a request that the guards let through.
-    async fn guarded(&self, mut request: Request<Body>, calls: Calls) -> Result<Response<Body>, HttpError> {
+    async fn guarded(
+        &self,
+        mut request: Request<()>,
+        body: &mut Body,
+        calls: Calls,
+    ) -> Result<Response<Body>, HttpError> {
         guard::check_host(&request, &self.settings.hosts)?;
         remove_prefix(&mut request, &self.settings.path_prefix);
         if let Some(asset) = assets::answer(&request) {
@@ -76,23 +81,28 @@ impl Front {
         if let Some(answer) = caller.preflight(&request) {
             return Ok(answer);
         }
-        let mut response = self.serve(request, calls, &caller).await.unwrap_or_else(HttpError::into_response);
+        let mut response = self
+            .serve(request.into_parts().0, body, calls, &caller)
+            .await
+            .unwrap_or_else(HttpError::into_response);
         caller.add_headers(&mut response);
         Ok(response)
     }
 
     async fn serve(
         &self,
-        request: Request<Body>,
+        mut head: Parts,
+        body: &mut Body,
         calls: Calls,
         caller: &Caller,
     ) -> Result<Response<Body>, HttpError> {
-        let (mut head, body) = request.into_parts();
         let cookie = Cookie::of(&self.settings.cluster_id);
         if is_grpc_web(&head) {
             credential::prepare_call(&mut head.headers, caller.may_use_cookie().then_some(&cookie));
-            let Ok(response) =
-                GrpcWebLayer::new().layer(calls).oneshot(Request::from_parts(head, body)).await;
+            let Ok(response) = GrpcWebLayer::new()
+                .layer(calls)
+                .oneshot(Request::from_parts(head, std::mem::take(body)))
+                .await;
             return Ok(response.map(Body::new));
         }
         let (upstream, query) =
@@ -142,7 +152,13 @@ impl WebFront for Front {
     fn answer(self: Arc<Self>, request: Request<Body>, calls: Calls) -> BoxFuture<'static, Response<Body>> {
         Box::pin(async move {
             let is_head = request.method() == Method::HEAD;
-            let mut response = self.guarded(request, calls).await.unwrap_or_else(HttpError::into_response);
+            let (is_http2, mut body) = (request.version() == Version::HTTP_2, Body::empty());
+            let request = request.map(|sent| body = sent);
+            let mut response =
+                self.guarded(request, &mut body, calls).await.unwrap_or_else(HttpError::into_response);
+            if is_http2 {
+                body::discard(body).await;
+            }
             guard::add_headers(response.headers_mut());
             if is_head {
                 let length =
@@ -155,7 +171,7 @@ impl WebFront for Front {
 }
 
 /// Removes what a proxy has left before the path: the prefix, and further slashes.
-fn remove_prefix(request: &mut Request<Body>, prefix: &str) {
+fn remove_prefix(request: &mut Request<()>, prefix: &str) {
     let whole = request.uri().path_and_query().map_or("", |path| path.as_str());
     let path = whole.trim_start_matches('/');
     let behind = path

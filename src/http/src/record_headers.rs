@@ -3,30 +3,22 @@
 use crate::credential;
 use crate::error::HttpError;
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode;
 use thalweg_proto::v1::Header;
 
 /// The headers of a trace context (W3C).
 pub(crate) const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
-/// Parts of the names under which senders and proxies pass credentials on.
-const SECRET_NAMES: [&str; 14] = [
-    "authoriz",
-    "authentic",
-    "-auth-",
-    "cookie",
-    "token",
-    "secret",
-    "passw",
-    "credential",
-    "session",
-    "api-key",
-    "apikey",
-    "access-key",
-    "jwt",
-    "oidc",
-];
+/// Parts of the names of credentials and cookies.
+const SECRET_NAMES: [&str; 9] =
+    ["authoriz", "cookie", "token", "secret", "passw", "credential", "apikey", "authkey", "jwt"];
+/// Parts of further names under which senders and proxies may pass credentials on. A URL can have one in its query.
+const SUSPECT_NAMES: [&str; 7] = ["auth", "-key-", "session", "oidc", "referer", "-url-", "-uri-"];
+/// Names that only look like those.
+const HARMLESS_NAMES: [&str; 3] = ["author-", "auth-algo-", "idempotency-key-"];
+/// Headers that are not true of a stored value, so `*` leaves them out.
+const OF_TRANSPORT: [&str; 3] = ["content-encoding", "content-length", "transfer-encoding"];
 /// A shorter credential can be in any header by chance.
 const MIN_SECRET_BYTES: usize = 8;
 
@@ -45,20 +37,27 @@ pub(crate) fn of_request(request: &HeaderMap, chosen: &[Bytes]) -> Result<Vec<He
         return Err(HttpError::invalid(message, "remove it from copy_header"));
     }
     let is_chosen = |name: &str| {
-        chosen.iter().any(|one| one.strip_suffix('*').map_or(*one == name, |start| name.starts_with(start)))
+        chosen.iter().any(|one| {
+            one.strip_suffix('*')
+                .map_or(*one == name, |start| name.starts_with(start) && !OF_TRANSPORT.contains(&name))
+        })
     };
     let is_event = is_cloud_event(request);
     let is_structured = request
         .get(CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"application/cloudevents+"));
-    let credentials = credential::of_request(request);
+    let mut credentials = credential::of_request(request);
+    credentials.extend(request.get_all(AUTHORIZATION).iter().cloned());
     let mut headers = Vec::new();
     for (name, value) in
         request.iter().filter(|(_, value)| !credentials.iter().any(|own| has_token(value, own)))
     {
         let name = name.as_str();
         // The names and values are those of the binding of CloudEvents to Kafka.
-        if let Some(attribute) = name.strip_prefix("ce-").filter(|_| is_event) {
+        if let Some(attribute) = name
+            .strip_prefix("ce-")
+            .filter(|_| is_event && !SECRET_NAMES.iter().any(|part| name.contains(part)))
+        {
             headers.push(Header::new(
                 format!("ce_{attribute}").as_bytes(),
                 Some(attribute_value(value.as_bytes())),
@@ -86,9 +85,11 @@ fn copy(name: &str, value: &HeaderValue) -> Header {
     Header::new(name.as_bytes(), Some(Bytes::copy_from_slice(value.as_bytes())))
 }
 
+/// Whether a header may be a credential, by its name.
 fn is_secret(name: &str) -> bool {
     let name = format!("-{}-", name.replace('_', "-"));
-    SECRET_NAMES.iter().any(|part| name.contains(part))
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    has(&SECRET_NAMES) || (has(&SUSPECT_NAMES) && !has(&HARMLESS_NAMES))
 }
 
 /// Whether a header repeats the token of the request's `credential`.

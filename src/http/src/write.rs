@@ -42,8 +42,9 @@ const JSON_LINES: [&str; 5] = [
 /// The parameters of a write.
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    /// `None`: JSON lines, which may be records or values.
-    input: Option<Input>,
+    input: Input,
+    /// Whether only the content type says that the body has JSON lines. If they are an export, `input` does not count.
+    may_be_export: bool,
     /// For the records without a key of their own.
     key: Option<Bytes>,
     /// For all records.
@@ -63,8 +64,8 @@ impl Options {
             .get(CONTENT_TYPE)
             .and_then(|kind| kind.to_str().ok()?.split(';').next())
             .unwrap_or_default();
-        let has_lines = JSON_LINES.iter().any(|known| known.eq_ignore_ascii_case(kind.trim()))
-            && !record_headers::is_cloud_event(request);
+        let has_lines = JSON_LINES.iter().any(|known| known.eq_ignore_ascii_case(kind.trim()));
+        let has_values = has_lines && !record_headers::is_cloud_event(request);
         let input = query.with("input", "body, lines, json, values or array", Input::named)?;
         let header = |text: &Bytes| {
             let colon = text.iter().position(|byte| *byte == b':')?;
@@ -75,7 +76,8 @@ impl Options {
             headers.ok_or_else(|| HttpError::invalid("a header has no name", "write header=NAME:VALUE"))?;
         headers.extend(record_headers::of_request(request, &query.all("copy_header"))?);
         let options = Options {
-            input: input.or((!has_lines).then_some(Input::Body)),
+            input: input.unwrap_or(if has_values { Input::Values } else { Input::Body }),
+            may_be_export: has_lines && input.is_none(),
             key: query.bytes("key")?,
             headers,
             trace_context: record_headers::trace_context(request),
@@ -85,9 +87,10 @@ impl Options {
         query.finish().map(|()| options)
     }
 
-    /// What the body is, and how many records it has. It needs no memory for them.
+    /// The form of the body, and the number of its records. It needs no memory for them.
     fn count(&self, body: &[u8]) -> Result<(Input, usize), HttpError> {
-        let (input, mut count) = (self.input.unwrap_or_else(|| Input::of_json_lines(body)), 0);
+        let input = if self.may_be_export && Input::is_export(body) { Input::Json } else { self.input };
+        let mut count = 0;
         input.split(body, |_| {
             count += 1;
             Ok(())
@@ -176,7 +179,7 @@ pub(crate) async fn write(
     options: Options,
     bodies: &Bodies,
     head: &Parts,
-    body: Body,
+    body: &mut Body,
 ) -> Result<Response<Body>, HttpError> {
     let (options, body) = (&Arc::new(options), bodies.read(upstream.clone(), head, body).await?);
     let (input, count) = parsed(options, &body.bytes, |options, body| options.count(body)).await?;
@@ -292,8 +295,16 @@ mod tests {
 
     #[test]
     fn json_lines_are_a_senders_own_only_if_none_is_a_record() {
-        assert_eq!(Input::of_json_lines(b"{\"log\":\"a\"}\n{\"value\":1,\"unit\":\"s\"}"), Input::Values);
-        assert_eq!(Input::of_json_lines(b"{\"skipped\":{}}\n{\"value\":\"a\"}"), Input::Json);
+        for own in [
+            r#"{"log":"a"} {"value":"1","unit":"s"}"#,
+            r#"{"key":"cpu","value":0.5,"timestamp":1}"#,
+            r#"{"error":"x"}"#,
+        ] {
+            assert!(!Input::is_export(own.as_bytes()), "{own}");
+        }
+        for export in [r#"{"log":"a"} {"value":"a"}"#, r#"{"value":{"id":1}}"#, r#"{"error":{"code":"X"}}"#] {
+            assert!(Input::is_export(export.as_bytes()), "{export}");
+        }
     }
 
     #[test]

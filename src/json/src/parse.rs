@@ -47,9 +47,10 @@ pub fn is_export(line: &[u8]) -> bool {
         && parse(line).is_ok()
 }
 
-/// Returns whether a line is meant as a record: it has `value`, and no unknown field.
+/// Returns whether a line is meant as a record: it has `value`, and no unknown field. A number or a Boolean as the value
+/// is more likely a measurement.
 pub fn is_record(line: &[u8]) -> bool {
-    matches!(fields(line), Ok([.., Some(_)]))
+    matches!(fields(line), Ok([.., Some(value)]) if value.starts_with(['"', '{', '[', 'n']))
 }
 
 /// Parses a line. Only `value` is required.

@@ -81,6 +81,7 @@ async fn events_go_on_without_a_gap_after_a_restart_a_new_partition_and_a_new_to
     assert_eq!(events.record().await.0, "in a new partition");
 
     web.call("DELETE /topics/t", &[], "").await;
+    assert_eq!(Events::open(&web, "", &id).await.next().await["event"], "failure");
     web.call("PUT /topics/t?partitions=1", &[], "").await;
     write(&web, 0, "in a new topic").await;
     while events.next().await["event"] != "failure" {}

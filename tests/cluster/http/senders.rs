@@ -86,7 +86,10 @@ async fn chosen_headers_are_stored_and_credentials_never() {
         "cookie: a=b",
         "x-api-key: k",
         "x-gitlab-token: t",
-        "x-original-url: /?t=a-long-token",
+        "x-functions-key: k",
+        "x-oauth: t",
+        "x-original-url: /?access_token=t",
+        "x-before: Bearer a-long-token",
     ];
     let webhook = json!({"x-github-event": "push", "x-hub-signature-256": "sha256=ab"});
     assert_eq!(stored_headers(&web, "", &sent, "v").await, json!({}));
@@ -104,7 +107,13 @@ async fn chosen_headers_are_stored_and_credentials_never() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cloud_events_and_trace_contexts_keep_their_attributes() {
     let (_dev, web) = start().await;
-    let event = ["ce-specversion: 1.0", "Ce-Subject: Z%C3%BCrich", r#"ce-id: "a \"b\"""#, JSON_LINES];
+    let event = [
+        "ce-specversion: 1.0",
+        "Ce-Subject: Z%C3%BCrich",
+        r#"ce-id: "a \"b\"""#,
+        "ce-authtoken: t",
+        JSON_LINES,
+    ];
     assert_eq!(
         stored_headers(&web, "", &event, "{}\n{}").await,
         json!({"ce_specversion": "1.0", "ce_subject": "Zürich", "ce_id": "a \"b\"", "content-type": "application/x-ndjson"})

@@ -96,7 +96,11 @@ impl Searches {
         };
         let wanted = ranges.iter().map(|range| Wanted(Arc::clone(options), *range)).collect();
         let mut results =
-            scatter::scatter(&self.forwarder, wanted, Instant::now() + LEADER_WAIT, ask).await?;
+            match scatter::scatter(&self.forwarder, wanted, Instant::now() + LEADER_WAIT, ask).await {
+                Ok(results) => results,
+                // A single range fails in its result, as one of several does.
+                Err(error) => vec![Wanted(Arc::clone(options), ranges[0]).failed(&error)],
+            };
         // Each leader returns its first record whatever its size. The caller asks again for what does not fit.
         let mut bytes = 0;
         for (result, range) in results.iter_mut().zip(ranges) {

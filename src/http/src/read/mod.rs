@@ -39,6 +39,10 @@ pub(crate) async fn read(
     let options = Options::parse(topic, query, headers)?;
     upstream.credentials.extend(options.token.as_deref().and_then(bearer));
     let (format, has_ended) = (options.format, options.has_ended);
+    // A topic that was read before may be created again.
+    let was_read = options.request.position.as_ref().is_some_and(|position| !position.topic_id.is_empty());
+    let may_pass =
+        |error: &HttpError| error.is_retriable() || (was_read && error.status == StatusCode::NOT_FOUND);
     let mut response = Response::new(Body::empty());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
     if has_ended {
@@ -54,7 +58,7 @@ pub(crate) async fn read(
             Body::new(StreamBody::new(texts.map(|text| Ok::<_, Infallible>(Frame::data(Bytes::from(text))))))
         }
         // `EventSource` would give up for ever after another status than 200.
-        Err(error) if format == Format::Events && error.is_retriable() => Body::new(format.failure(&error)),
+        Err(error) if format == Format::Events && may_pass(&error) => Body::new(format.failure(&error)),
         Err(error) => return Err(error),
     };
     Ok(response)
@@ -81,7 +85,7 @@ impl Reading {
         let start =
             if has_position { messages.message().await?.and_then(|first| first.position) } else { None };
         let (output, mut text) = Output::begin(topic, format, start)?;
-        // Who follows gets the status at once.
+        // A caller that follows gets the status at once.
         let first = if until_end && !has_position {
             Some(messages.next().await)
         } else {

@@ -527,7 +527,7 @@ class GroupResult(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., group: _Optional[_Union[GroupDescription, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class GroupDescription(_message.Message):
-    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type", "uncommitted")
+    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type", "uncommitted", "never_joined")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     GROUP_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -539,6 +539,7 @@ class GroupDescription(_message.Message):
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_TYPE_FIELD_NUMBER: _ClassVar[int]
     UNCOMMITTED_FIELD_NUMBER: _ClassVar[int]
+    NEVER_JOINED_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     state: GroupState
     group_epoch: int
@@ -550,7 +551,8 @@ class GroupDescription(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[GroupPartition]
     protocol_type: str
     uncommitted: _containers.RepeatedCompositeFieldContainer[UncommittedPartitions]
-    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ..., uncommitted: _Optional[_Iterable[_Union[UncommittedPartitions, _Mapping]]] = ...) -> None: ...
+    never_joined: bool
+    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ..., uncommitted: _Optional[_Iterable[_Union[UncommittedPartitions, _Mapping]]] = ..., never_joined: bool = ...) -> None: ...
 
 class UncommittedPartitions(_message.Message):
     __slots__ = ("topic", "partitions", "records")
