@@ -10,6 +10,8 @@ const STUCK_MS = 30_000;
 const HELD_MS = 6000;
 /** The time over which the lag is compared. Members commit only every few seconds. */
 const TREND_MS = 30_000;
+/** A lag that grows by fewer records shows no trend: they can have arrived just before a commit. */
+const LEAST_GROWTH = 10;
 /** The epoch of a static member that has stopped for now. */
 const AWAY = -2;
 
@@ -66,9 +68,18 @@ const noMembers: Check = ({ group, samples }, behind) => {
   );
 };
 
+/** Comes before `rebalance`, because a group is not stable while a member is away. */
+const away: Check = ({ group, partitions }, behind) => {
+  const owners = new Set(partitions.filter(isWaiting).map((seen) => seen.partition.memberId));
+  const found = group.members.find((member) => member.memberEpoch === AWAY && owners.has(member.memberId));
+  const next = "Start it again. Otherwise the others get its partitions when its session ends.";
+  return found && warning(`${behind}, and the static member ${found.instanceId} has stopped.`, next);
+};
+
 const rebalance: Check = ({ group }, behind) => {
   const next = "If this lasts, look for a member that restarts, or that does not give up its partitions.";
-  return group.state === GroupState.STABLE
+  const isOnlyAway = group.members.every(({ memberEpoch }) => [AWAY, group.groupEpoch].includes(memberEpoch));
+  return group.state === GroupState.STABLE || (isOnlyAway && group.members.some((one) => one.memberEpoch === AWAY))
     ? undefined
     : warning(`${behind}, and its partitions are being assigned again.`, next);
 };
@@ -76,16 +87,10 @@ const rebalance: Check = ({ group }, behind) => {
 const unread: Check = ({ group, partitions }, behind) => {
   const waiting = partitions.filter(isWaiting).map((seen) => seen.partition);
   const unowned = waiting.find((one) => !one.memberId);
-  if (unowned) {
-    const isWhole = !group.partitions.some((one) => one.topic === unowned.topic && one.memberId);
-    const next = "Subscribe a member to that topic, or delete the group's offsets of it.";
-    return warning(`${behind}, and no member reads ${isWhole ? unowned.topic : nameOf(unowned)}.`, next);
-  }
-  const away = group.members.find(
-    (member) => member.memberEpoch === AWAY && waiting.some((one) => one.memberId === member.memberId),
-  );
-  const next = "Start it again. Otherwise the others get its partitions when its session ends.";
-  return away && warning(`${behind}, and the static member ${away.instanceId} has stopped.`, next);
+  if (!unowned) return undefined;
+  const isWhole = !group.partitions.some((one) => one.topic === unowned.topic && one.memberId);
+  const next = "Subscribe a member to that topic, or delete the group's offsets of it.";
+  return warning(`${behind}, and no member reads ${isWhole ? unowned.topic : nameOf(unowned)}.`, next);
 };
 
 const held: Check = ({ partitions }, behind) => {
@@ -108,10 +113,11 @@ const tooSlow: Check = ({ group, samples }, behind) => {
   const earlier = moves.findLast((sample) => newest && sample.at <= newest.at - TREND_MS);
   if (earlier?.lag === undefined || newest?.lag === undefined || newest.at < Date.now() - TREND_MS) return undefined;
   const [least, growth] = [earlier.lag, newest.lag - earlier.lag];
-  const hasShrunk = moves.some((sample) => sample.at > earlier.at && (sample.lag ?? 0) <= least);
+  const later = moves.filter((sample) => sample.at > earlier.at);
+  if (later.length < 2 || later.some((sample) => (sample.lag ?? 0) <= least)) return undefined;
   // More than was written is the backlog of a partition that has got its first commit.
   const written = newest.end - earlier.end;
-  if (hasShrunk || growth <= written / 10 || growth > written) return undefined;
+  if (growth < LEAST_GROWTH || growth <= written / 10 || growth > written) return undefined;
   const more = group.members.length < group.partitions.length ? "members" : "partitions and members";
   return warning(
     `${behind}, and the lag has grown by ${count(growth)}: producers are faster than its members.`,
@@ -183,7 +189,7 @@ function findCause(progress: Progress): Finding {
   const behind = `The group is ${group.uncommitted.length > 0 ? "at least " : ""}${plural(totalLag(group) ?? 0, "record")} behind`;
   const waits = partitions.some(isWaiting);
   const causes = waits
-    ? [noMembers, rebalance, unread, held, stuck, tooSlow, uncommitted, moving]
+    ? [noMembers, away, rebalance, unread, held, stuck, tooSlow, uncommitted, moving]
     : [uncommitted, deleted, onlyMarkers];
   for (const check of [noOffsets, noLeader, beyondEnd, ...causes]) {
     const finding = check(progress, behind);

@@ -361,6 +361,7 @@ fn reply(group: &ClassicGroup, answer: Result<Answer, ClassicRefusal>) -> Classi
 
 /// Adds classic members to the description of their group, which has the committed offsets.
 pub(super) fn describe(classic: &ClassicGroup, topics: &dyn ImageTopics, group: &mut v1::GroupDescription) {
+    group.never_joined = false;
     let generation = classic.current();
     let partitions = std::mem::take(&mut group.partitions).into_iter();
     let mut partitions = BTreeMap::from_iter(partitions.map(|one| ((one.topic.clone(), one.partition), one)));

@@ -66,8 +66,6 @@ impl Shard {
         let result = match self.known_group(&id) {
             Ok(group) => {
                 let mut description = describe(&id, group, topics);
-                description.never_joined =
-                    group.epoch.0 == 0 && self.groups[&id].classic.protocol_type().is_empty();
                 if let Some(members) = self.classic_members(&id) {
                     super::classic::describe(members, topics, &mut description);
                 }
@@ -168,7 +166,8 @@ fn describe(id: &GroupId, group: &Group, topics: &dyn ImageTopics) -> v1::GroupD
         partitions: partitions(group, topics),
         protocol_type: String::new(),
         uncommitted: Vec::new(),
-        never_joined: false,
+        // Classic members leave the epoch as it is.
+        never_joined: group.epoch.0 == 0 && group.empty_since.is_none(),
     }
 }
 
