@@ -7,7 +7,7 @@ import { type Browser, chromium, type Page } from "playwright-core";
 /** The name of each view, its link, and an element that needs the view's last data. */
 const VIEWS: [name: string, link: string, loaded: string][] = [
   ["overview", "", "[aria-label='List of partitions'] td"],
-  ["topics", "topics", "td:text-matches('[0-9] .?i?B$')"],
+  ["topics", "topics", "td :text-matches('[0-9] .?i?B$')"],
   ["messages", "topics/orders", "[aria-label='List of records'] td"],
   ["settings", "topics/orders?tab=settings", "[aria-label='List of settings'] td"],
   ["topic-groups", "topics/orders?tab=groups", "td time"],
