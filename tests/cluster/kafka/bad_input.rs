@@ -25,8 +25,11 @@ async fn a_connection_with_an_impossible_request_is_closed_and_others_go_on() {
     let (dev, api) = start().await;
     let address = address(&api).await;
     let billions = [head(14, 3, 1), i32::MAX.to_be_bytes().to_vec()].concat();
+    let is_logged = |text: &str| String::from_utf8(dev.log()).unwrap().contains(text).then_some(());
+    // Only the first of several warnings is logged, after its connection has closed.
+    assert_eq!(exchange(&address, b"GET / HTTP/1.1\r\n\r\n").await, [0; 0]);
+    eventually("the log names HTTP", || is_logged("the peer speaks HTTP"));
     let cases = [
-        b"GET / HTTP/1.1\r\n\r\n".to_vec(),
         head(-1, 3, 1),
         head(3, 3, 1),
         head(i32::MAX, 0, 9),
@@ -40,8 +43,7 @@ async fn a_connection_with_an_impossible_request_is_closed_and_others_go_on() {
     }
     exchange(&dev.addr().to_string(), &head(10, 18, 0)).await;
     connect(&api).await.call(3, &ApiVersionsRequest::default()).await.unwrap();
-    let log = String::from_utf8(dev.log()).unwrap();
-    assert!(log.contains("the peer speaks HTTP") && log.contains("use the port of --kafka-listen"), "{log}");
+    eventually("the log names the right port", || is_logged("use the port of --kafka-listen"));
 }
 
 #[tokio::test]
