@@ -4,6 +4,7 @@ KIND is grpc, classic or consumer. Each line of the input is a list in JSON: the
 One line of output follows when it is done.
 """
 
+import faulthandler
 import json
 import sys
 import threading
@@ -104,6 +105,9 @@ def take_steps():
 threading.Thread(target=take_steps, daemon=True).start()
 for line in sys.stdin:
     name, *arguments = json.loads(line)
+    # A command that hangs prints where, and ends the process.
+    faulthandler.dump_traceback_later(120, exit=True)
     with lock:
         globals()[name](*arguments)
+    faulthandler.cancel_dump_traceback_later()
     print("done", flush=True)
