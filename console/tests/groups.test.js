@@ -97,8 +97,9 @@ async function diagnoses(page, kind, context) {
   await members("end", false);
   await says("The group has read every committed record.");
   await agrees(3, /^3$/);
+  await says("The group has read every committed record.", 31_000);
   await write(topic, 0, 100);
-  await says("Keep this view open", 31_000);
+  await says("Keep this view open");
   await says(HANGS, 31_000);
 
   // A steady lag, and one that grows. The partition ends at 107.
