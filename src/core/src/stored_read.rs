@@ -52,6 +52,20 @@ pub struct StoredPartition {
     /// The producer and the first offset of each aborted transaction that has records or its marker in the
     /// batches. `None` unless the reader wants only committed records.
     pub aborted: Option<Vec<(ProducerId, Offset)>>,
+    /// The offsets of the log.
+    pub ends: Ends,
+}
+
+impl StoredPartition {
+    /// A partition of which nothing is known.
+    pub fn unknown() -> StoredPartition {
+        StoredPartition { batches: Vec::new(), aborted: None, ends: Ends::UNKNOWN }
+    }
+}
+
+/// Where a log begins and ends for its readers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ends {
     /// The high watermark.
     pub high_watermark: Offset,
     /// The last stable offset.
@@ -60,16 +74,16 @@ pub struct StoredPartition {
     pub log_start_offset: Offset,
 }
 
-impl StoredPartition {
-    /// A partition of which nothing is known.
-    pub fn unknown() -> StoredPartition {
-        let none = Offset::NONE;
-        StoredPartition {
-            batches: Vec::new(),
-            aborted: None,
-            high_watermark: none,
-            last_stable_offset: none,
-            log_start_offset: none,
-        }
+impl Ends {
+    /// None of the offsets is known.
+    pub const UNKNOWN: Ends = Ends {
+        high_watermark: Offset::NONE,
+        last_stable_offset: Offset::NONE,
+        log_start_offset: Offset::NONE,
+    };
+
+    /// The end of what a reader may read.
+    pub fn readable(self, committed_only: bool) -> Offset {
+        if committed_only { self.last_stable_offset } else { self.high_watermark }
     }
 }

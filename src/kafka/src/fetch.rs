@@ -149,10 +149,10 @@ impl Writer {
         let fields = &mut self.to.open;
         fields.put_i32(index);
         fields.put_i16(code);
-        fields.put_i64(stored.high_watermark.get());
-        fields.put_i64(stored.last_stable_offset.get());
+        fields.put_i64(stored.ends.high_watermark.get());
+        fields.put_i64(stored.ends.last_stable_offset.get());
         if self.version >= 5 {
-            fields.put_i64(stored.log_start_offset.get());
+            fields.put_i64(stored.ends.log_start_offset.get());
         }
         self.put_aborted(stored.aborted.as_deref())?;
         if self.version >= 11 {
@@ -183,6 +183,7 @@ mod tests {
     use kafka_wire::fetch_request::FetchPartition;
     use kafka_wire::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
     use kafka_wire_core::Uuid;
+    use thalweg_core::stored_read::Ends;
 
     #[test]
     fn the_response_is_what_the_library_encodes_in_every_version() {
@@ -190,9 +191,11 @@ mod tests {
         let stored = StoredPartition {
             batches: [large.clone(), large.clone(), small.clone()].to_vec(),
             aborted: Some(vec![(ProducerId(7), Offset(3))]),
-            high_watermark: Offset(30),
-            last_stable_offset: Offset(20),
-            log_start_offset: Offset(1),
+            ends: Ends {
+                high_watermark: Offset(30),
+                last_stable_offset: Offset(20),
+                log_start_offset: Offset(1),
+            },
         };
         let partitions = [4, 5].map(|partition| message!(FetchPartition { partition })).to_vec();
         let topic_id = Uuid::from_bytes([7; 16]);

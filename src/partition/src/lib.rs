@@ -10,7 +10,7 @@
 //! ```
 //! The engine uses no message of the public API, so that gRPC and other protocols can be served on top of it.
 //! A front end decodes a request, checks permissions, finds the partition ([`Engine::led_here`]), calls
-//! [`append::append_batch`] or [`read::read_batches`], and encodes the answer.
+//! [`append::append_batch`] or [`read::read`], and encodes the answer.
 #![forbid(unsafe_code)]
 
 pub mod append;

@@ -17,7 +17,7 @@ use thalweg_core::{
     ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
 };
 use thalweg_partition::append::{Acks, BatchToAppend, Progress, Write, append_batch};
-use thalweg_partition::read::{ReadLimits, StoredBatches, read_batches};
+use thalweg_partition::read::{Batches, Read, ReadLimits, read_blocking};
 use thalweg_partition::replicas::{Partition, Role, Waiter};
 use thalweg_partition::storage::{SimStorage, Storage};
 use thalweg_partition::topic_settings::{TopicSettings, log_config};
@@ -99,9 +99,10 @@ impl Leader {
         must_join(&self.partition, ProducerId(7), ProducerEpoch(epoch))
     }
 
-    fn read(&self, from: i64, bound: ReadBound) -> Option<StoredBatches> {
+    fn read(&self, from: i64, bound: ReadBound) -> Option<Batches> {
         let limits = ReadLimits { max_bytes: 1, whole_first: true };
-        read_batches(&self.partition, Offset(from), bound, limits).unwrap()
+        let read = read_blocking(&self.partition, Read { from: Offset(from), bound, limits }).unwrap();
+        Some(read).filter(|read| read.next_offset > Offset(from))
     }
 }
 
@@ -198,7 +199,7 @@ fn a_transaction_has_ended_for_readers_when_its_marker_is_acknowledged() {
     assert_eq!((read.records, read.next_offset, read.readable_end), (1, Offset(1), Offset(2)));
     // The marker has no records, but the reader moves on.
     let read = leader.read(1, ReadBound::LastStable).unwrap();
-    assert_eq!((read.records, read.data.len(), read.next_offset), (0, 0, Offset(2)));
+    assert_eq!((read.records, read.bytes(), read.next_offset), (0, 0, Offset(2)));
     assert_eq!(read.last_epoch, EPOCH);
     assert!(leader.read(2, ReadBound::LastStable).is_none());
     // The marker is repeated, and is not written again.

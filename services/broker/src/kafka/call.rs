@@ -84,7 +84,7 @@ impl Call {
 
     /// Prepares the next request of the connection. Call this when the response is sent.
     pub fn read_ahead(&self) {
-        self.operations.read_ahead(&self.ahead);
+        self.ahead.begin();
     }
 
     /// Counts the bytes of the response in place of those of its parts.

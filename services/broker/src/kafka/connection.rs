@@ -83,7 +83,7 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
                 (end, if ends_with_connection.load(Ordering::Relaxed) { Duration::ZERO } else { AFTER_CLOSE })
             }
             end = login_ended => (end, Duration::ZERO),
-            () = ahead.expire() => (End::Closed, AFTER_CLOSE),
+            () = port.operations.read_ahead(&ahead) => (End::Closed, AFTER_CLOSE),
             () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
         }
     };

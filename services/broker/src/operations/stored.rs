@@ -149,14 +149,15 @@ impl Operations {
         &self,
         caller: &Caller,
         request: StoredFetch,
-        ahead: &ReadAhead,
+        ahead: &Arc<ReadAhead>,
     ) -> (stored::Results, Charge) {
         stored::fetch(&self.local, &caller.access, request, ahead).await
     }
 
     /// Reads what the last [`fetch_stored`](Self::fetch_stored) with `ahead` expects to be asked for next.
-    pub fn read_ahead(&self, ahead: &ReadAhead) {
-        ahead.fill(&self.local);
+    /// Never returns.
+    pub async fn read_ahead(&self, ahead: &ReadAhead) {
+        ahead.run(&self.local).await;
     }
 
     /// The newest leader epoch of a partition that is not above `epoch`, and the offset at which it ends.

@@ -16,13 +16,52 @@
 //! a lower one.
 
 use crate::local::Local;
+use std::sync::Arc;
 use thalweg_core::{ErrorCode, LeaderEpoch};
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
+/// Why a read has failed. The caller must not get the error before it is [confirmed](Refusal::confirmed).
+#[derive(Debug)]
+pub struct Refusal {
+    error: ApiError,
+    /// The partition and the epoch in which this broker led it, if the offset is beyond the end.
+    unconfirmed: Option<(Arc<Partition>, LeaderEpoch)>,
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Refusal {
+        Refusal { error, unconfirmed: None }
+    }
+}
+
+impl Refusal {
+    /// The error of a read while this broker believed to lead the partition in `epoch`.
+    pub fn of_leader(error: ApiError, partition: &Arc<Partition>, epoch: LeaderEpoch) -> Refusal {
+        Refusal { unconfirmed: is_beyond_end(&error).then(|| (Arc::clone(partition), epoch)), error }
+    }
+
+    /// Whether this broker has stopped serving the partition.
+    pub fn is_about_leader(&self) -> bool {
+        !matches!(self.error.code, ErrorCode::StorageError | ErrorCode::OffsetOutOfRange)
+    }
+
+    /// The error for a caller that waits at most until `deadline`. Ends at once unless the offset is beyond the end.
+    pub async fn confirmed(self, local: Arc<Local>, deadline: Option<Instant>) -> ApiError {
+        let Some((partition, epoch)) = self.unconfirmed else { return self.error };
+        let confirmed = confirm_leader(&local, &partition, epoch, self.error);
+        match deadline {
+            Some(deadline) => {
+                tokio::time::timeout_at(deadline, confirmed).await.unwrap_or_else(|_| unconfirmed(&partition))
+            }
+            None => confirmed.await,
+        }
+    }
+}
+
 /// Whether the error says that the offset is beyond the end of the log.
-pub fn is_beyond_end(error: &ApiError) -> bool {
+fn is_beyond_end(error: &ApiError) -> bool {
     let detail = error.detail.as_ref();
     matches!(detail, Some(Detail::OffsetRange { requested, high_watermark, .. }) if requested > high_watermark)
 }
@@ -53,23 +92,6 @@ pub async fn confirm_leader(
         }
     }
     unconfirmed(partition)
-}
-
-/// The same as [`confirm_leader`], for a caller that waits only until `deadline`.
-pub async fn confirm_leader_by(
-    local: &Local,
-    partition: &Partition,
-    epoch: LeaderEpoch,
-    error: ApiError,
-    deadline: Option<Instant>,
-) -> ApiError {
-    let confirmed = confirm_leader(local, partition, epoch, error);
-    match deadline {
-        Some(deadline) => {
-            tokio::time::timeout_at(deadline, confirmed).await.unwrap_or_else(|_| unconfirmed(partition))
-        }
-        None => confirmed.await,
-    }
 }
 
 fn unconfirmed(partition: &Partition) -> ApiError {

@@ -2,18 +2,14 @@
 //!
 //! This call reads only partitions that this broker leads. `forward/fetch.rs` calls other leaders.
 
-use super::confirm_leader::confirm_leader_by;
-use super::{Amount, Chunk, Format, ReadOptions, check_routing, decode, partition_error, read, read_bound};
+use super::long_poll::{Found, Polled, Terms, long_poll};
+use super::reader::{Reader, Wanted};
+use super::{Amount, Chunk, Format, ReadOptions, check_routing, partition_error, read_bound};
 use crate::byte_budget::Charge;
 use crate::local::Local;
-use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_partition::engine::check_epoch;
-use thalweg_partition::read::divergence;
-use thalweg_partition::replicas::{Partition, Registration, Waiter};
+use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
@@ -31,34 +27,65 @@ pub const MAX_WAIT_MS: u32 = 300_000;
 /// caller must keep the charge as long as the answer. If the memory budget for answers is used up, the answer
 /// has less data or is refused with `THROTTLED`.
 pub async fn fetch(
-    local: &Local,
+    local: &Arc<Local>,
     request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
     let options = FetchOptions::of(local, &request)?;
-    let is_single = request.partitions.len() == 1;
-    let mut poll = LongPoll::new(options, request.partitions.len(), local.answers.charge(0));
-    for wanted in request.partitions {
-        match find(local, &wanted) {
-            Ok(partition) => poll.add(wanted, partition),
-            Err(error) if is_single => return Err(error),
-            Err(error) => poll.refused.push(partition_error(wanted.topic, wanted.partition, 0, &error)),
+    let mut partitions = Vec::new();
+    // The error of a single partition is the error of the call.
+    let refusal = |wanted: &v1::FetchPartition, error: ApiError| match request.partitions.len() {
+        1 => Err(error),
+        _ => Ok(partition_error(wanted.topic.clone(), wanted.partition, 0, &error)),
+    };
+    let mut reader = Reader::for_answers(Arc::clone(local), options.read.bound, None);
+    for one in &request.partitions {
+        let wanted = Wanted {
+            topic: &one.topic,
+            topic_id: &one.topic_id,
+            partition: one.partition,
+            offset: Offset(one.offset),
+            leader_epoch: one.current_leader_epoch,
+            last_epoch: one.last_leader_epoch,
+        };
+        if let Err(error) = reader.add(wanted, one) {
+            partitions.push(refusal(one, error)?);
         }
     }
-    poll.read_all(local);
-    if !poll.is_enough() && !options.max_wait.is_zero() {
-        let until = Instant::now() + options.max_wait;
-        let until = deadline.map_or(until, |deadline| until.min(deadline));
-        poll.wait(local, until).await;
+    let FetchOptions { min_bytes, max_bytes, .. } = options;
+    let until = Instant::now() + if partitions.is_empty() { options.max_wait } else { Duration::ZERO };
+    let limit =
+        |one: &&v1::FetchPartition| one.max_bytes.map_or(options.partition_bytes, |bytes| bytes as usize);
+    let Polled { partitions: mut found, held, is_out_of_memory } =
+        long_poll(&mut reader, Terms { min_bytes, max_bytes, until, deadline, fills: true }, limit).await;
+    if is_out_of_memory && held.bytes() == 0 {
+        held.budget().refuse();
+        let message = "the broker holds as many bytes of answers as it may; retry after a pause";
+        return Err(ApiError::new(ErrorCode::Throttled, message));
     }
-    let old_bytes = poll.old_bytes();
-    let pause = if old_bytes > 0 { local.engine.bulk_reads.reserve(old_bytes) } else { Duration::ZERO };
-    if !pause.is_zero() {
-        let until = Instant::now() + pause;
-        tokio::time::sleep_until(deadline.map_or(until, |deadline| until.min(deadline))).await;
+    // The keys are in the order of the request.
+    found.sort_unstable_by_key(|found| found.key);
+    // Plain records are larger than their compressed batches. The limit applies to the data that is sent.
+    let (mut left, mut scratch) = (max_bytes, Vec::new());
+    for Found { key, from, result } in found {
+        let one = reader.value(key);
+        let max_bytes = limit(one).min(left);
+        let has_room = max_bytes > 0 || partitions.is_empty();
+        if result.as_ref().is_ok_and(|batches| batches.next_offset == from || !has_room) {
+            continue;
+        }
+        let amount = Amount { max_bytes: max_bytes.max(1), max_records: u64::MAX, until: None };
+        partitions.push(
+            match result.and_then(|read| Chunk::of(read, from, &options.read, amount, &mut scratch)) {
+                Ok(chunk) => {
+                    left = left.saturating_sub(chunk.bytes);
+                    chunk.into_proto(&one.topic, one.partition, 0)
+                }
+                Err(error) => refusal(one, error)?,
+            },
+        );
     }
-    poll.confirm_leaders(local, deadline).await;
-    poll.answer(is_single)
+    Ok((v1::FetchResponse { partitions }, held))
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,285 +130,4 @@ impl FetchOptions {
             max_wait: Duration::from_millis(max_wait_ms.into()),
         })
     }
-}
-
-fn find(local: &Local, wanted: &v1::FetchPartition) -> Result<Arc<Partition>, ApiError> {
-    if wanted.offset < 0 {
-        return Err(ApiError::invalid(
-            "offset",
-            "an offset must not be negative; ListOffsets finds the first and last offset",
-        ));
-    }
-    let partition = local.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition)?;
-    check_epoch(wanted.current_leader_epoch, partition.role().leader_epoch)?;
-    divergence::check(&partition, Offset(wanted.offset), wanted.last_leader_epoch)?;
-    Ok(partition)
-}
-
-/// The data that was found so far.
-struct LongPoll {
-    options: FetchOptions,
-    entries: Vec<Entry>,
-    refused: Vec<v1::PartitionData>,
-    bytes: usize,
-    held: Charge,
-    // The memory budget for answers was used up before there was enough data.
-    out_of_budget: bool,
-    // A partition is in the middle of a long aborted transaction.
-    is_passing: bool,
-}
-
-struct Entry {
-    wanted: v1::FetchPartition,
-    partition: Arc<Partition>,
-    max_bytes: usize,
-    // Batches as stored. There are several pieces because more data can arrive while the call waits.
-    pieces: Vec<Bytes>,
-    bytes: usize,
-    next: Offset,
-    last: Option<Chunk>,
-    error: Option<ApiError>,
-    // The epoch in which this broker led the partition when the read failed.
-    refused_in: Option<LeaderEpoch>,
-}
-
-impl LongPoll {
-    fn new(options: FetchOptions, partitions: usize, held: Charge) -> LongPoll {
-        let entries = Vec::with_capacity(partitions);
-        LongPoll {
-            options,
-            entries,
-            refused: Vec::new(),
-            bytes: 0,
-            held,
-            out_of_budget: false,
-            is_passing: false,
-        }
-    }
-
-    fn add(&mut self, wanted: v1::FetchPartition, partition: Arc<Partition>) {
-        let max_bytes = wanted.max_bytes.map_or(self.options.partition_bytes, |bytes| bytes as usize);
-        self.entries.push(Entry {
-            next: Offset(wanted.offset),
-            wanted,
-            partition,
-            max_bytes,
-            pieces: Vec::new(),
-            bytes: 0,
-            last: None,
-            error: None,
-            refused_in: None,
-        });
-    }
-
-    fn is_enough(&self) -> bool {
-        self.out_of_budget
-            || self.bytes >= self.options.min_bytes
-            || self.bytes >= self.options.max_bytes
-            || !self.refused.is_empty()
-            || self.entries.iter().any(|entry| entry.error.is_some())
-            || self.entries.iter().all(|entry| entry.bytes >= entry.max_bytes)
-    }
-
-    /// The bytes that were read from partitions whose reader is behind.
-    fn old_bytes(&self) -> usize {
-        let is_behind =
-            |entry: &&Entry| entry.last.as_ref().is_some_and(|last| last.next_offset < last.readable_end);
-        self.entries.iter().filter(is_behind).map(|entry| entry.bytes).sum()
-    }
-
-    fn read_all(&mut self, local: &Local) {
-        self.is_passing = false;
-        for at in 0..self.entries.len() {
-            if self.bytes >= self.options.max_bytes && self.bytes > 0 {
-                break;
-            }
-            self.read_one(local, at);
-        }
-    }
-
-    fn read_one(&mut self, local: &Local, at: usize) {
-        // Collect stored batches in both formats, so that the byte limits mean the same. Plain records are
-        // decoded at the end.
-        let read_options = ReadOptions { format: Format::Batches, ..self.options.read };
-        let entry = &mut self.entries[at];
-        loop {
-            let left = entry.max_bytes.saturating_sub(entry.bytes);
-            let left = left.min(self.options.max_bytes.saturating_sub(self.bytes));
-            let first = self.bytes == 0;
-            if left == 0 && !first {
-                return;
-            }
-            let leading = entry.partition.leading().map(|role| role.leader_epoch);
-            if leading.is_none() {
-                entry.error = Some(local.engine.not_led_here(&entry.wanted.topic, entry.wanted.partition));
-                return;
-            }
-            if !local.answers.has_room() {
-                self.out_of_budget = true;
-                return;
-            }
-            let amount = Amount { max_bytes: left, whole_first: first, max_records: u64::MAX, until: None };
-            match read(&entry.partition, entry.next, &read_options, amount, &mut Vec::new()) {
-                Ok(None) => return,
-                Ok(Some(mut chunk)) => {
-                    entry.next = chunk.next_offset;
-                    entry.bytes += chunk.bytes;
-                    self.bytes += chunk.bytes;
-                    self.held.grow(chunk.bytes);
-                    if let v1::partition_data::Data::RecordBatches(piece) = &mut chunk.data {
-                        entry.pieces.push(std::mem::take(piece));
-                    }
-                    let more = chunk.next_offset < chunk.readable_end;
-                    if more && chunk.bytes == 0 {
-                        // Other tasks of the thread get a turn before the next part of the transaction.
-                        self.is_passing = true;
-                        entry.last = Some(chunk);
-                        return;
-                    }
-                    entry.last = Some(chunk);
-                    // A read stops at the end of a segment, so continue in the next one.
-                    if !more {
-                        return;
-                    }
-                }
-                Err(error) => {
-                    // Return the data that was read before the error. The caller gets the error with its next
-                    // request.
-                    if entry.pieces.is_empty() {
-                        (entry.error, entry.refused_in) = (Some(error), leading);
-                    }
-                    return;
-                }
-            }
-        }
-    }
-
-    /// Confirms the leadership before any error that says that an offset is beyond the end.
-    async fn confirm_leaders(&mut self, local: &Local, deadline: Option<Instant>) {
-        // Run all checks concurrently: they share one call to the controllers.
-        let mut unconfirmed = Vec::new();
-        for (at, entry) in self.entries.iter().enumerate() {
-            if let (Some(error), Some(epoch)) = (&entry.error, entry.refused_in) {
-                let confirmed = confirm_leader_by(local, &entry.partition, epoch, error.clone(), deadline);
-                unconfirmed.push(async move { (at, confirmed.await) });
-            }
-        }
-        for (at, error) in join_all(unconfirmed).await {
-            self.entries[at].error = Some(error);
-        }
-    }
-
-    /// Waits for notifications, and reads only partitions that have one.
-    async fn wait(&mut self, local: &Local, until: Instant) {
-        let waiter = Waiter::new();
-        let registrations: Vec<Registration> = (0u32..)
-            .zip(&self.entries)
-            .map(|(at, entry)| entry.partition.register(waiter.slot(at)))
-            .collect();
-        // A change between the first read and the registration sent no notification, so read again.
-        self.read_all(local);
-        let sleep = tokio::time::sleep_until(until);
-        let stopping = local.engine.shutdown.triggered();
-        tokio::pin!(sleep, stopping);
-        let mut marked = Vec::new();
-        while !self.is_enough() {
-            tokio::select! {
-                () = waiter.marked() => {}
-                () = tokio::task::yield_now(), if self.is_passing => {
-                    self.read_all(local);
-                    continue;
-                }
-                () = &mut sleep => return,
-                () = &mut stopping => return,
-            }
-            waiter.take_ready(&mut marked);
-            for at in marked.drain(..) {
-                registrations[at as usize].acknowledge();
-                self.read_one(local, at as usize);
-            }
-        }
-    }
-
-    fn answer(self, is_single: bool) -> Result<(v1::FetchResponse, Charge), ApiError> {
-        if self.out_of_budget && self.bytes == 0 {
-            self.held.budget().refuse();
-            return Err(ApiError::new(
-                ErrorCode::Throttled,
-                "the broker holds as many bytes of answers as it may; retry after a pause",
-            ));
-        }
-        let mut partitions = self.refused;
-        // Plain records are larger than their compressed batches. The limit applies to the data that is sent.
-        let mut left = self.options.max_bytes;
-        for entry in self.entries {
-            if let Some(error) = &entry.error {
-                if is_single {
-                    return Err(error.clone());
-                }
-                partitions.push(partition_error(entry.wanted.topic, entry.wanted.partition, 0, error));
-            } else if let Some((last, data)) = entry.last.map(|last| (last, joined(entry.pieces))) {
-                let from = Offset(entry.wanted.offset);
-                let limit = entry.max_bytes.min(left);
-                if limit == 0 && !partitions.is_empty() {
-                    continue;
-                }
-                let chunk = match self.options.read.format {
-                    Format::Batches => Chunk { data: v1::partition_data::Data::RecordBatches(data), ..last },
-                    Format::Records => match decoded(&data, from, limit, &self.options.read, last) {
-                        Ok(chunk) => chunk,
-                        Err(error) if is_single => return Err(error),
-                        Err(error) => {
-                            partitions.push(partition_error(
-                                entry.wanted.topic,
-                                entry.wanted.partition,
-                                0,
-                                &error,
-                            ));
-                            continue;
-                        }
-                    },
-                };
-                left = left.saturating_sub(chunk.bytes);
-                partitions.push(chunk.into_proto(&entry.wanted.topic, entry.wanted.partition, 0));
-            }
-        }
-        Ok((v1::FetchResponse { partitions }, self.held))
-    }
-}
-
-fn joined(mut pieces: Vec<Bytes>) -> Bytes {
-    if pieces.len() == 1
-        && let Some(only) = pieces.pop()
-    {
-        return only;
-    }
-    let mut all = BytesMut::with_capacity(pieces.iter().map(Bytes::len).sum());
-    pieces.iter().for_each(|piece| all.extend_from_slice(piece));
-    all.freeze()
-}
-
-fn decoded(
-    data: &Bytes,
-    from: Offset,
-    max_bytes: usize,
-    options: &ReadOptions,
-    last: Chunk,
-) -> Result<Chunk, ApiError> {
-    let wanted = decode::RecordSelection {
-        from,
-        until: None,
-        max_bytes: max_bytes.max(1),
-        max_records: u64::MAX,
-        max_inflated_bytes: options.max_inflated_bytes,
-    };
-    let decoded = decode::decode(data, wanted, &mut Vec::new()).map_err(|error| {
-        ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
-    })?;
-    Ok(Chunk {
-        data: v1::partition_data::Data::Records(v1::RecordSet { records: decoded.records }),
-        bytes: decoded.bytes,
-        next_offset: if decoded.is_complete { last.next_offset } else { decoded.next_offset },
-        ..last
-    })
 }

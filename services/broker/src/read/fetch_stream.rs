@@ -4,11 +4,11 @@
 //! This stream reads only partitions that this broker leads. If the leader of a partition changes, the stream
 //! sends an error for that partition and stops reading it. `forward/relay.rs` follows the new leader.
 
-use super::confirm_leader::confirm_leader;
+use super::chunks::{Assigned, Chunks};
 use super::credit::Credit;
 use super::fetch::MAX_PARTITIONS;
-use super::reader::{PartitionRead, Reader};
-use super::{Amount, Format, ReadOptions, check_routing, partition_error, read_bound};
+use super::reader::Wanted;
+use super::{Format, ReadOptions, check_routing, partition_error, read_bound};
 use crate::local::Local;
 use crate::stream::{MessageStream, Stopping};
 use futures_util::future::BoxFuture;
@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::Offset;
 use thalweg_partition::errors;
-use thalweg_partition::read::divergence;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::sleep;
 use tonic::Status;
@@ -59,7 +58,7 @@ enum Stage {
     New,
     Open {
         // Boxed because the stages differ much in size, and the stream is moved at each step.
-        reader: Box<Reader>,
+        reader: Box<Chunks>,
         chunk_bytes: usize,
     },
     Done,
@@ -126,44 +125,37 @@ impl FetchStream {
         if !self.credit.is_left() {
             return None;
         }
-        let amount = Amount {
-            max_bytes: self.local.engine.bulk_reads.read_size(*chunk_bytes),
-            whole_first: true,
-            max_records: self.credit.records().map_or(u64::MAX, |records| records.unsigned_abs()),
-            until: None,
-        };
+        let max_bytes = self.local.engine.bulk_reads.read_size(*chunk_bytes);
+        let max_records = self.credit.records().map_or(u64::MAX, i64::unsigned_abs);
         loop {
-            let PartitionRead { topic, index, tag, outcome, unconfirmed } =
-                reader.read_next(&self.local, amount)?;
-            match (outcome, unconfirmed) {
-                (Ok(chunk), _) => {
-                    self.credit.spend(chunk.bytes, || chunk.records());
-                    if chunk.next_offset < chunk.readable_end {
+            let (Assigned { topic, index, tag, .. }, outcome) = reader.next(max_bytes, max_records)?;
+            let refusal = match outcome {
+                Ok(chunk) => {
+                    self.credit.spend(chunk.bytes, || chunk.records);
+                    if chunk.has_more {
                         self.pause = self.local.engine.bulk_reads.reserve(chunk.bytes);
                     }
                     return Some(chunk.into_proto(&topic, index, tag));
                 }
-                (Err(error), None) => return Some(partition_error(topic, index, tag, &error)),
-                (Err(error), Some((partition, epoch))) => {
-                    let local = Arc::clone(&self.local);
-                    self.unconfirmed.push(Box::pin(async move {
-                        let error = confirm_leader(&local, &partition, epoch, error).await;
-                        partition_error(topic, index, tag, &error)
-                    }));
-                }
+                Err(refusal) => refusal.confirmed(Arc::clone(&self.local), None),
+            };
+            self.unconfirmed
+                .push(Box::pin(refusal.map(move |error| partition_error(topic, index, tag, &error))));
+            if let Some(refused) = self.unconfirmed.next().now_or_never() {
+                return refused;
             }
         }
     }
 
     async fn sleep(&mut self) -> Result<(), Status> {
         let credit = self.credit.is_left();
-        let reader = match &self.stage {
+        let reader = match &mut self.stage {
             Stage::Open { reader, .. } if credit => Some(reader),
             _ => None,
         };
         let marked = async {
             match reader {
-                Some(reader) => reader.marked().await,
+                Some(reader) => reader.changed().await,
                 None => std::future::pending().await,
             }
         };
@@ -242,7 +234,8 @@ impl FetchStream {
             bound: read_bound(start.isolation_level)?,
             max_inflated_bytes: limits.max_inflated_bytes,
         };
-        self.stage = Stage::Open { reader: Box::new(Reader::new(options)), chunk_bytes };
+        self.stage =
+            Stage::Open { reader: Box::new(Chunks::new(Arc::clone(&self.local), options)), chunk_bytes };
         Ok(())
     }
 
@@ -262,29 +255,16 @@ impl FetchStream {
             if reader.len() >= max_partitions && !reader.has(&wanted.topic, wanted.partition) {
                 return Err(too_many());
             }
-            let found = if wanted.offset < 0 {
-                Err(ApiError::invalid(
-                    "offset",
-                    "an offset must not be negative; ListOffsets finds the first and last offset",
-                ))
-            } else {
-                let led = self.local.engine.led_here_of(&wanted.topic, &wanted.topic_id, wanted.partition);
-                led.and_then(|partition| {
-                    divergence::check(&partition, Offset(wanted.offset), wanted.last_leader_epoch)?;
-                    Ok(partition)
-                })
+            let place = Wanted {
+                topic: &wanted.topic,
+                topic_id: &wanted.topic_id,
+                partition: wanted.partition,
+                offset: Offset(wanted.offset),
+                leader_epoch: None,
+                last_epoch: wanted.last_leader_epoch,
             };
-            match found {
-                Ok(partition) => reader.assign(&partition, wanted.tag, Offset(wanted.offset), None),
-                Err(error) => {
-                    reader.unassign(&wanted.topic, wanted.partition);
-                    self.refused.push_back(partition_error(
-                        wanted.topic,
-                        wanted.partition,
-                        wanted.tag,
-                        &error,
-                    ));
-                }
+            if let Err(error) = reader.assign(place, wanted.tag, None) {
+                self.refused.push_back(partition_error(wanted.topic, wanted.partition, wanted.tag, &error));
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::errors;
-use thalweg_partition::read::{ReadLimits, read_batches, wait_until_settled};
+use thalweg_partition::read::{Read, ReadLimits, read_blocking, wait_until_settled};
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
@@ -136,9 +136,11 @@ fn next_record(
     bound: ReadBound,
 ) -> Result<Option<Offset>, ApiError> {
     for _ in 0..MAX_EMPTY_READS {
-        let read = if from < end { read_batches(partition, from, bound, NEXT_RECORD_READ)? } else { None };
-        let Some(read) = read else { return Ok(None) };
-        let mut headers = BatchIter::new(&read.data).flatten().map(|batch| batch.header);
+        let read =
+            (from < end).then(|| read_blocking(partition, Read { from, bound, limits: NEXT_RECORD_READ }));
+        let Some(read) = read.transpose()?.filter(|read| read.next_offset > from) else { return Ok(None) };
+        let batches = read.pieces.iter().flat_map(|piece| BatchIter::new(piece).flatten());
+        let mut headers = batches.map(|batch| batch.header);
         match headers.find(|header| header.record_count > 0) {
             Some(first) => return Ok(Some(first.base_offset.max(from))),
             None => from = read.next_offset,

@@ -1,22 +1,29 @@
-//! Reading: the code that Fetch, FetchStream and Tail share.
+//! Reads the partitions on this broker, for all front ends.
+//!
+//! ```text
+//!   Fetch ─────────┬─► long_poll ─┐
+//!   Kafka's Fetch ─┘              ├─► Reader ─► thalweg_partition::read ─► page cache, or another thread
+//!   FetchStream, Tail ─► Chunks ──┘
+//! ```
 
 pub mod ahead;
-pub mod confirm_leader;
+mod chunks;
+mod confirm_leader;
 pub mod credit;
 pub mod decode;
 pub mod fetch;
 pub mod fetch_stream;
 pub mod list_offsets;
-pub mod reader;
+mod long_poll;
+mod reader;
 pub mod stored;
 pub mod tail;
 
 use std::time::Duration;
-use thalweg_core::batch::BatchIter;
+use thalweg_core::stored_read::Ends;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
-use thalweg_partition::read::{ReadLimits, StoredBatches, read_batches};
-use thalweg_partition::replicas::Partition;
+use thalweg_partition::read::Batches;
 use thalweg_proto::{ApiError, v1};
 
 /// The format in which records are returned.
@@ -78,13 +85,11 @@ pub struct ReadOptions {
     pub max_inflated_bytes: usize,
 }
 
-/// How much to read at once.
+/// How many plain records one message may have.
 #[derive(Debug, Clone, Copy)]
 pub struct Amount {
-    /// The most bytes of batches, or of decoded records.
+    /// The most bytes of decoded records. The first record may be larger.
     pub max_bytes: usize,
-    /// Whether to return the first batch even if it exceeds `max_bytes`.
-    pub whole_first: bool,
     /// The most plain records.
     pub max_records: u64,
     /// Stop before this offset.
@@ -98,27 +103,55 @@ pub struct Chunk {
     pub data: v1::partition_data::Data,
     /// The size of the data, in bytes.
     pub bytes: usize,
+    /// The number of its records.
+    pub records: u64,
     /// The offset to continue from.
     pub next_offset: Offset,
-    /// The offset up to which the caller may read.
-    pub readable_end: Offset,
-    /// The high watermark.
-    pub high_watermark: Offset,
-    /// The last stable offset.
-    pub last_stable_offset: Offset,
-    /// The first offset that still exists.
-    pub log_start_offset: Offset,
+    /// Whether the caller may read more from there.
+    pub has_more: bool,
+    /// The offsets of the log.
+    pub ends: Ends,
     /// The leader epoch of the last batch.
     pub last_epoch: LeaderEpoch,
 }
 
 impl Chunk {
-    /// How many records the data contains.
-    pub fn records(&self) -> u64 {
-        match &self.data {
-            v1::partition_data::Data::Records(set) => set.records.len() as u64,
-            v1::partition_data::Data::RecordBatches(bytes) => decode::count_records(bytes),
-        }
+    /// Converts batches that were read at `from` to the caller's format. `scratch` holds decompressed batches.
+    fn of(
+        mut batches: Batches,
+        from: Offset,
+        options: &ReadOptions,
+        amount: Amount,
+        scratch: &mut Vec<u8>,
+    ) -> Result<Chunk, ApiError> {
+        let stored = batches.take_joined();
+        let Batches { mut records, mut next_offset, readable_end, ends, last_epoch, .. } = batches;
+        let (bytes, data) = match options.format {
+            Format::Batches => (stored.len(), v1::partition_data::Data::RecordBatches(stored)),
+            Format::Records => {
+                let Amount { max_bytes, max_records, until } = amount;
+                let max_inflated_bytes = options.max_inflated_bytes;
+                let wanted =
+                    decode::RecordSelection { from, until, max_bytes, max_records, max_inflated_bytes };
+                let decoded = decode::decode(&stored, wanted, scratch).map_err(|error| {
+                    ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
+                })?;
+                records = decoded.records.len() as u64;
+                if !decoded.is_complete {
+                    next_offset = decoded.next_offset;
+                }
+                (decoded.bytes, v1::partition_data::Data::Records(v1::RecordSet { records: decoded.records }))
+            }
+        };
+        Ok(Chunk {
+            data,
+            bytes,
+            records,
+            next_offset,
+            has_more: next_offset < readable_end,
+            ends,
+            last_epoch,
+        })
     }
 
     /// Converts the data to the API's message.
@@ -127,9 +160,9 @@ impl Chunk {
             topic: topic.to_owned(),
             partition,
             next_offset: self.next_offset.get(),
-            high_watermark: self.high_watermark.get(),
-            last_stable_offset: self.last_stable_offset.get(),
-            log_start_offset: self.log_start_offset.get(),
+            high_watermark: self.ends.high_watermark.get(),
+            last_stable_offset: self.ends.last_stable_offset.get(),
+            log_start_offset: self.ends.log_start_offset.get(),
             tag,
             error: None,
             last_leader_epoch: Some(self.last_epoch.get()),
@@ -157,95 +190,3 @@ pub fn partition_error(topic: String, partition: i32, tag: u64, error: &ApiError
 /// How long a call waits for a new leader to learn its high watermark. This usually takes one round trip to
 /// the followers.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Reads a partition from offset `from`; `None` if there is nothing to read. The result can have no records
-/// and only a higher offset: after the last batch that the reader must not see, and in a long aborted
-/// transaction. `scratch` holds decompressed batches and is reused. Blocks for file I/O.
-pub fn read(
-    partition: &Partition,
-    from: Offset,
-    options: &ReadOptions,
-    amount: Amount,
-    scratch: &mut Vec<u8>,
-) -> Result<Option<Chunk>, ApiError> {
-    let limits = ReadLimits { max_bytes: amount.max_bytes, whole_first: amount.whole_first };
-    let mut from = from;
-    loop {
-        let Some(mut read) = read_batches(partition, from, options.bound, limits)? else { return Ok(None) };
-        let (data, count, bytes, next_offset) = match options.format {
-            Format::Batches => {
-                let bytes = read.data.len();
-                (v1::partition_data::Data::RecordBatches(read.data), read.records, bytes, read.next_offset)
-            }
-            Format::Records => {
-                keep_first_epoch(&mut read, from);
-                let (records, bytes, next) = records(&read, from, options, amount, scratch)?;
-                if records.is_empty() && next == from {
-                    return Ok(None);
-                }
-                let end = amount.until.unwrap_or(read.readable_end).min(read.readable_end);
-                if records.is_empty() && next < end && !read.data.is_empty() {
-                    // These batches have no records from `from` on.
-                    from = next;
-                    continue;
-                }
-                let count = records.len() as u64;
-                (v1::partition_data::Data::Records(v1::RecordSet { records }), count, bytes, next)
-            }
-        };
-        partition.traffic().read(count, bytes);
-        return Ok(Some(Chunk {
-            data,
-            bytes,
-            next_offset,
-            readable_end: read.readable_end,
-            high_watermark: read.high_watermark,
-            last_stable_offset: read.last_stable_offset,
-            log_start_offset: read.log_start_offset,
-            last_epoch: read.last_epoch,
-        }));
-    }
-}
-
-/// Drops the batches after those of the first leader epoch. Plain records have no epoch of their own, and a reader
-/// needs it to tell a record that it has handled from one that has replaced it.
-fn keep_first_epoch(read: &mut StoredBatches, from: Offset) {
-    let headers = BatchIter::new(&read.data).map_while(Result::ok).map(|batch| batch.header);
-    let mut headers = headers.peekable();
-    let first = headers.peek().map(|header| header.leader_epoch);
-    let Some(epoch) = first.filter(|epoch| *epoch != read.last_epoch) else { return };
-    let (len, next_offset) = headers
-        .take_while(|header| header.leader_epoch == epoch)
-        .fold((0, from), |(len, _), header| (len + header.size(), header.next_offset()));
-    if next_offset > from {
-        read.data.truncate(len);
-        (read.next_offset, read.last_epoch) = (next_offset, epoch);
-    }
-}
-
-fn records(
-    read: &StoredBatches,
-    from: Offset,
-    options: &ReadOptions,
-    amount: Amount,
-    scratch: &mut Vec<u8>,
-) -> Result<(Vec<v1::Record>, usize, Offset), ApiError> {
-    let wanted = decode::RecordSelection {
-        from,
-        until: amount.until,
-        max_bytes: amount.max_bytes,
-        max_records: amount.max_records,
-        max_inflated_bytes: options.max_inflated_bytes,
-    };
-    let decoded = decode::decode(&read.data, wanted, scratch).map_err(|error| {
-        ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
-    })?;
-    if scratch.capacity() > MAX_KEPT_SCRATCH {
-        *scratch = Vec::new();
-    }
-    let next = if decoded.is_complete { read.next_offset } else { decoded.next_offset };
-    Ok((decoded.records, decoded.bytes, next))
-}
-
-/// How many bytes of scratch memory a stream keeps between two reads. A larger buffer is freed.
-const MAX_KEPT_SCRATCH: usize = 4 << 20;

@@ -1,175 +1,311 @@
-//! Reads the partitions of one stream in turns. It reads a partition after a notification that the high
-//! watermark moved, and does not poll.
+//! [`Reader`]: the partitions of one stream or call, and their reads. All front ends read through it.
+//!
+//! ```text
+//!   add ──► ready ──(begin_next)──► reading ──(take_finished)──► idle
+//!             ▲                                                   │
+//!             └───────── a notification, or `read_again` ─────────┘
+//! ```
+//! A partition without news costs nothing. A read that waits for the disk holds up no other partition.
 
-use super::confirm_leader::is_beyond_end;
-use super::{Amount, Chunk, ReadOptions, read};
+use super::SETTLE_TIMEOUT;
+use super::ahead::{Position, ReadAhead};
+use super::confirm_leader::Refusal;
+use crate::byte_budget::ByteBudget;
 use crate::local::Local;
-
-use std::collections::{HashMap, VecDeque};
+use futures_util::future::{AbortHandle, Abortable, BoxFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_partition::replicas::{Partition, Registration, Waiter};
+use thalweg_partition::ReadBound;
+use thalweg_partition::engine::check_epoch;
+use thalweg_partition::read::{Batches, Read, ReadLimits, divergence, read, wait_until_settled};
+use thalweg_partition::replicas::{Registration, Waiter};
 use thalweg_proto::ApiError;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-/// The partitions of one stream.
-#[derive(Debug)]
-pub struct Reader {
-    options: ReadOptions,
+/// How many reads of one reader may use the disk at the same time.
+const DISK_READS: usize = 2;
+
+/// A partition and an offset, as a request names them.
+#[derive(Debug, Clone, Copy)]
+pub struct Wanted<'a> {
+    pub topic: &'a str,
+    /// Empty if any topic with the name is meant.
+    pub topic_id: &'a [u8],
+    pub partition: i32,
+    pub offset: Offset,
+    /// The epoch in which the caller believes the partition to be led.
+    pub leader_epoch: Option<i32>,
+    /// The leader epoch of the last record that the caller has read.
+    pub last_epoch: Option<i32>,
+}
+
+/// The number of a partition in a reader. After [`Reader::remove`], another partition may get it.
+pub type Key = u32;
+
+/// The partitions of one stream or call, each with a value `T` of the owner.
+pub struct Reader<T> {
+    local: Arc<Local>,
+    bound: ReadBound,
     waiter: Arc<Waiter>,
-    slots: Vec<Option<Assigned>>,
-    free: Vec<u32>,
-    by_name: HashMap<(String, i32), u32>,
-    // The slots that may have new data, in the order in which they are read. Each is listed at most once.
-    ready: VecDeque<u32>,
-    marked: Vec<u32>,
-    scratch: Vec<u8>,
+    slots: Vec<Option<Slot<T>>>,
+    free: Vec<Key>,
+    /// The partitions that may have news, in the order of their turns. It may have keys that are not in use.
+    ready: VecDeque<Key>,
+    /// For each key, whether it is in `ready`.
+    is_ready: Vec<bool>,
+    marked: Vec<Key>,
+    reading: FuturesUnordered<Abortable<BoxFuture<'static, Done>>>,
+    /// A read that has ended during [`Reader::changed`].
+    done: Option<Done>,
+    disk: Arc<Semaphore>,
+    /// The budget that counts the buffers of reads from the disk.
+    budget: Option<Arc<ByteBudget>>,
+    ahead: Option<Arc<ReadAhead>>,
 }
 
-#[derive(Debug)]
-struct Assigned {
-    topic: String,
-    index: i32,
-    tag: u64,
-    next: Offset,
-    until: Option<Offset>,
-    is_ready: bool,
+struct Slot<T> {
+    value: T,
     registration: Registration,
+    /// The leader epoch in which the partition is read.
+    epoch: LeaderEpoch,
+    next: Offset,
+    /// Whether there was news during the read.
+    has_news: bool,
+    reading: Option<AbortHandle>,
 }
 
-/// The result of reading one partition.
-#[derive(Debug)]
-pub struct PartitionRead {
-    /// The topic.
-    pub topic: String,
-    /// The partition.
-    pub index: i32,
-    /// The tag of its assignment.
-    pub tag: u64,
-    /// The data, or the error. After an error, the partition is not assigned any more.
-    pub outcome: Result<Chunk, ApiError>,
-    /// Set if the error says that the offset is beyond the end. Then the caller must [confirm the
-    /// leadership](super::confirm_leader::confirm_leader) before it returns the error. Contains the
-    /// partition, and the epoch in which this broker led it.
-    pub unconfirmed: Option<(Arc<Partition>, LeaderEpoch)>,
-}
+type Done = (Key, Result<Batches, ApiError>);
 
-impl Reader {
+impl<T> Reader<T> {
     /// A reader without partitions.
-    pub fn new(options: ReadOptions) -> Reader {
+    pub fn new(local: Arc<Local>, bound: ReadBound) -> Reader<T> {
         Reader {
-            options,
+            local,
+            bound,
             waiter: Waiter::new(),
             slots: Vec::new(),
             free: Vec::new(),
-            by_name: HashMap::new(),
             ready: VecDeque::new(),
+            is_ready: Vec::new(),
             marked: Vec::new(),
-            scratch: Vec::new(),
+            reading: FuturesUnordered::new(),
+            done: None,
+            disk: Arc::new(Semaphore::new(DISK_READS)),
+            budget: None,
+            ahead: None,
         }
     }
 
-    /// The number of assigned partitions.
+    /// A reader for calls with one answer. Its reads count against the broker's memory for answers. It takes what
+    /// `ahead` has read.
+    pub fn for_answers(local: Arc<Local>, bound: ReadBound, ahead: Option<Arc<ReadAhead>>) -> Reader<T> {
+        let budget = Some(Arc::clone(&local.answers));
+        Reader { budget, ahead, ..Reader::new(local, bound) }
+    }
+
+    /// The broker.
+    pub fn local(&self) -> &Arc<Local> {
+        &self.local
+    }
+
+    /// The number of partitions.
     pub fn len(&self) -> usize {
-        self.by_name.len()
+        self.slots.len() - self.free.len()
     }
 
-    /// Whether this partition is assigned.
-    pub fn has(&self, topic: &str, index: i32) -> bool {
-        self.by_name.contains_key(&(topic.to_owned(), index))
-    }
-
-    /// Assigns a partition and reads it from offset `next`, up to `until` if that is given. A partition that
-    /// is assigned already continues at the new offset.
-    pub fn assign(&mut self, partition: &Arc<Partition>, tag: u64, next: Offset, until: Option<Offset>) {
-        let tp = partition.topic_partition();
-        let (topic, index) = (tp.topic.as_str().to_owned(), tp.partition.get());
-        self.unassign(&topic, index);
-        let at = self.free.pop().unwrap_or_else(|| {
+    /// Adds a partition, if this broker serves it and has the records that the caller has read.
+    pub fn add(&mut self, wanted: Wanted<'_>, value: T) -> Result<Key, ApiError> {
+        // Kafka's clients reset a negative offset when they learn that it is out of range.
+        if wanted.offset < Offset::ZERO && self.bound.hides() {
+            let message = "an offset must not be negative; ListOffsets finds the first and last offset";
+            return Err(ApiError::invalid("offset", message));
+        }
+        let partition = self.local.engine.led_here_of(wanted.topic, wanted.topic_id, wanted.partition)?;
+        let epoch = partition.role().leader_epoch;
+        check_epoch(wanted.leader_epoch, epoch)?;
+        divergence::check(&partition, wanted.offset, wanted.last_epoch)?;
+        let key = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
-            u32::try_from(self.slots.len() - 1).expect("a stream has at most 10,000 partitions")
+            self.is_ready.push(false);
+            Key::try_from(self.slots.len() - 1).expect("a reader has no more partitions than a cluster")
         });
-        // The slot starts as ready, because existing data sends no notification.
-        let registration = partition.register(self.waiter.slot(at));
-        self.by_name.insert((topic.clone(), index), at);
-        self.slots[at as usize] =
-            Some(Assigned { topic, index, tag, next, until, is_ready: true, registration });
-        self.ready.push_back(at);
+        let registration = partition.register(self.waiter.slot(key));
+        let slot = Slot { value, registration, epoch, next: wanted.offset, has_news: false, reading: None };
+        self.slots[key as usize] = Some(slot);
+        // Records that are in the log already send no notification.
+        self.read_again(key);
+        Ok(key)
     }
 
-    /// Stops reading a partition. Does nothing if it is not assigned.
-    pub fn unassign(&mut self, topic: &str, index: i32) {
-        if let Some(at) = self.by_name.remove(&(topic.to_owned(), index)) {
-            self.forget(at);
+    /// Removes a partition, and returns its value.
+    pub fn remove(&mut self, key: Key) -> T {
+        self.cancel(key);
+        self.free.push(key);
+        self.slots[key as usize].take().expect("the key is in use").value
+    }
+
+    /// The owner's value of a partition.
+    pub fn value(&self, key: Key) -> &T {
+        &self.slot(key).value
+    }
+
+    /// The offset at which the next read of a partition begins.
+    pub fn offset(&self, key: Key) -> Offset {
+        self.slot(key).next
+    }
+
+    /// Where the next read of a partition begins.
+    pub fn position(&self, key: Key) -> Position {
+        let slot = self.slot(key);
+        let partition = Arc::clone(slot.registration.partition());
+        Position { partition, epoch: slot.epoch, offset: slot.next, bound: self.bound }
+    }
+
+    /// Notes that the caller gets the records of a finished read. The next read begins at `next`.
+    pub fn advance(&mut self, key: Key, next: Offset, records: u64, bytes: usize) {
+        let slot = self.slot_mut(key);
+        slot.next = next;
+        if bytes > 0 {
+            slot.registration.partition().traffic().read(records, bytes);
         }
     }
 
-    fn forget(&mut self, at: u32) {
-        if let Some(assigned) = self.slots[at as usize].take() {
-            if assigned.is_ready {
-                self.ready.retain(|other| *other != at);
+    /// Lets a partition be read after those that are ready now.
+    pub fn read_again(&mut self, key: Key) {
+        let slot = self.slot_mut(key);
+        if slot.reading.is_some() {
+            slot.has_news = true;
+        } else if !std::mem::replace(&mut self.is_ready[key as usize], true) {
+            self.ready.push_back(key);
+        }
+    }
+
+    /// Lets a partition whose read has finished be read before the others.
+    pub fn read_first(&mut self, key: Key) {
+        if !std::mem::replace(&mut self.is_ready[key as usize], true) {
+            self.ready.push_front(key);
+        }
+    }
+
+    /// Makes the partitions ready that have sent a notification.
+    pub fn take_notifications(&mut self) {
+        let mut marked = std::mem::take(&mut self.marked);
+        self.waiter.take_ready(&mut marked);
+        for key in marked.drain(..) {
+            if self.slots[key as usize].is_some() {
+                self.read_again(key);
             }
-            self.free.push(at);
         }
+        self.marked = marked;
     }
 
-    /// Waits until a partition may have new data. Cancel safe.
-    pub async fn marked(&self) {
-        self.waiter.marked().await;
+    /// Begins to read the next ready partition, within the limits that `limits` returns for it. Returns `false` if
+    /// none is ready.
+    pub fn begin_next(&mut self, limits: impl FnOnce(Key, &T) -> ReadLimits) -> bool {
+        let key = loop {
+            let Some(key) = self.ready.pop_front() else { return false };
+            self.is_ready[key as usize] = false;
+            if self.slots[key as usize].is_some() {
+                break key;
+            }
+        };
+        let (at, limits) = (self.position(key), limits(key, self.value(key)));
+        let (disk, budget, ahead) = (Arc::clone(&self.disk), self.budget.clone(), self.ahead.clone());
+        let reading = async move {
+            // Kafka's clients get the high watermark with each answer, and must never see it go back.
+            if !at.bound.hides() {
+                wait_until_settled(&at.partition, Instant::now() + SETTLE_TIMEOUT).await?;
+            }
+            if let Some(batches) = ahead.and_then(|ahead| ahead.take(&at, limits.max_bytes)) {
+                return Ok(batches);
+            }
+            let turn =
+                async { (disk.acquire_owned().await, budget.map(|budget| budget.charge(limits.max_bytes))) };
+            read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await
+        };
+        let (handle, registration) = AbortHandle::new_pair();
+        self.reading.push(Abortable::new(reading.map(move |result| (key, result)).boxed(), registration));
+        let slot = self.slot_mut(key);
+        slot.registration.acknowledge();
+        slot.reading = Some(handle);
+        true
     }
 
-    /// Reads the next partition that has data or an error; `None` if there is none at the moment. If this
-    /// broker no longer leads the partition, returns that error and stops reading the partition.
-    pub fn read_next(&mut self, local: &Local, amount: Amount) -> Option<PartitionRead> {
-        self.take_marks();
-        while let Some(at) = self.ready.pop_front() {
-            let Some(assigned) = &mut self.slots[at as usize] else { continue };
-            assigned.is_ready = false;
-            assigned.registration.acknowledge();
-            let partition = assigned.registration.partition();
-            let mut unconfirmed = None;
+    /// Whether a read has begun and is not taken yet.
+    pub fn is_reading(&self) -> bool {
+        self.done.is_some() || !self.reading.is_empty()
+    }
+
+    /// The result of a read that has ended. The partition stays at its offset until [`Reader::advance`].
+    pub fn take_finished(&mut self) -> Option<(Key, Result<Batches, Refusal>)> {
+        loop {
+            let (key, result) = match self.done.take() {
+                Some(done) => done,
+                None => match self.reading.next().now_or_never()?? {
+                    Ok(done) => done,
+                    Err(_aborted) => continue,
+                },
+            };
+            let is_strict = !self.bound.hides();
+            let slot = self.slots[key as usize].as_mut().expect("the read of a removed partition is aborted");
+            slot.reading = None;
+            if std::mem::take(&mut slot.has_news) {
+                self.is_ready[key as usize] = true;
+                self.ready.push_back(key);
+            }
+            // Check the role after the read, because a follower may cut its log.
+            let partition = slot.registration.partition();
             let leading = partition.leading().map(|role| role.leader_epoch);
-            let outcome = match leading {
-                None => Err(local.engine.not_led_here(&assigned.topic, assigned.index)),
-                Some(epoch) => {
-                    let amount = Amount { until: assigned.until, ..amount };
-                    let outcome = read(partition, assigned.next, &self.options, amount, &mut self.scratch);
-                    let needs_confirmation = outcome.as_ref().is_err_and(is_beyond_end);
-                    unconfirmed = needs_confirmation.then(|| (Arc::clone(partition), epoch));
-                    outcome
+            match leading {
+                Some(epoch) if epoch == slot.epoch => {
+                    return Some((key, result.map_err(|error| Refusal::of_leader(error, partition, epoch))));
                 }
-            };
-            let outcome = match outcome {
-                Ok(None) => continue,
-                Ok(Some(chunk)) => {
-                    assigned.next = chunk.next_offset;
-                    // More data is left, so the partition queues behind the others.
-                    if chunk.next_offset < chunk.readable_end {
-                        assigned.is_ready = true;
-                        self.ready.push_back(at);
-                    }
-                    Ok(chunk)
+                // Kafka's clients must learn of a new epoch. The others need not.
+                Some(epoch) if !is_strict => {
+                    slot.epoch = epoch;
+                    self.read_first(key);
+                    self.waiter.wake();
                 }
-                Err(error) => Err(error),
-            };
-            let (topic, index, tag) = (assigned.topic.clone(), assigned.index, assigned.tag);
-            let result = PartitionRead { topic, index, tag, outcome, unconfirmed };
-            if result.outcome.is_err() {
-                self.unassign(&result.topic, result.index);
+                _ => {
+                    let at = partition.topic_partition();
+                    let error = self.local.engine.not_led_here(at.topic.as_str(), at.partition.get());
+                    return Some((key, Err(error.into())));
+                }
             }
-            return Some(result);
         }
-        None
     }
 
-    fn take_marks(&mut self) {
-        self.waiter.take_ready(&mut self.marked);
-        for at in self.marked.drain(..) {
-            if let Some(Some(assigned)) = self.slots.get_mut(at as usize)
-                && !assigned.is_ready
-            {
-                assigned.is_ready = true;
-                self.ready.push_back(at);
+    /// Waits until a read has ended, or a partition may have news. Cancel safe.
+    pub async fn changed(&mut self) {
+        if self.done.is_none() {
+            tokio::select! {
+                biased;
+                Some(done) = self.reading.next() => self.done = done.ok(),
+                () = self.waiter.marked() => {}
             }
         }
+    }
+
+    /// Gives up the read of a partition, if one has begun. The partition is ready again.
+    fn cancel(&mut self, key: Key) {
+        let slot = self.slot_mut(key);
+        if let Some(reading) = slot.reading.take() {
+            reading.abort();
+            slot.has_news = false;
+            self.read_first(key);
+            self.done.take_if(|(done, _)| *done == key);
+        }
+    }
+
+    fn slot(&self, key: Key) -> &Slot<T> {
+        self.slots[key as usize].as_ref().expect("the key is in use")
+    }
+
+    fn slot_mut(&mut self, key: Key) -> &mut Slot<T> {
+        self.slots[key as usize].as_mut().expect("the key is in use")
     }
 }

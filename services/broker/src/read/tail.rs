@@ -3,9 +3,10 @@
 //!
 //! This module serves the internal port. `forward/tail.rs` serves clients.
 
+use super::chunks::{Assigned, Chunks};
 use super::confirm_leader::confirm_leader;
-use super::reader::{PartitionRead, Reader};
-use super::{Amount, Format, ReadOptions, SETTLE_TIMEOUT, read_bound};
+use super::reader::Wanted;
+use super::{Chunk, Format, ReadOptions, SETTLE_TIMEOUT, read_bound};
 use crate::local::Local;
 use crate::stream::Stopping;
 use futures_util::{Stream, stream};
@@ -63,7 +64,8 @@ pub async fn tail(
     .map_err(|error| errors::internal("the start could not be looked up", error))??;
 
     let max_inflated_bytes = local.config.limits.max_inflated_bytes;
-    let mut reader = Reader::new(ReadOptions { format: Format::Records, bound, max_inflated_bytes });
+    let mut reader =
+        Chunks::new(Arc::clone(&local), ReadOptions { format: Format::Records, bound, max_inflated_bytes });
     let mut ends = HashMap::new();
     for (partition, offset) in starts {
         let end = readable_end(&partition, lookup);
@@ -73,7 +75,11 @@ pub async fn tail(
             }
             ends.insert(partition.topic_partition().partition.get(), end);
         }
-        reader.assign(&partition, 0, offset, request.until_end.then_some(end));
+        let (topic_id, at) = (partition.topic_id(), partition.topic_partition());
+        let (topic, partition) = (at.topic.as_str(), at.partition.get());
+        let wanted =
+            Wanted { topic, topic_id: &topic_id.0, partition, offset, leader_epoch: None, last_epoch: None };
+        reader.assign(wanted, 0, request.until_end.then_some(end))?;
     }
     let state = Tail {
         stopping: Stopping::of(&local.engine),
@@ -156,7 +162,7 @@ fn partitions(local: &Local, request: &v1::TailRequest) -> Result<Vec<Arc<Partit
 
 struct Tail {
     local: Arc<Local>,
-    reader: Reader,
+    reader: Chunks,
     /// With `until_end`: the end offset of each partition that is still being read.
     ends: Option<HashMap<i32, Offset>>,
     left: u64,
@@ -176,35 +182,29 @@ impl Tail {
                 self.done = true;
                 return Some(Err(errors::shutting_down()));
             }
-            let amount =
-                Amount { max_bytes: CHUNK_BYTES, whole_first: true, max_records: self.left, until: None };
-            match self.reader.read_next(&self.local, amount) {
-                Some(mut result) => {
-                    if let Ok(chunk) = &result.outcome
-                        && chunk.next_offset < chunk.readable_end
-                    {
+            match self.reader.next(CHUNK_BYTES, self.left) {
+                Some((_, Err(refusal))) => {
+                    self.done = true;
+                    return Some(Err(refusal.confirmed(Arc::clone(&self.local), None).await));
+                }
+                Some((assigned, Ok(chunk))) => {
+                    if chunk.has_more {
                         let pause = self.local.engine.bulk_reads.reserve(chunk.bytes);
                         if !pause.is_zero() {
                             tokio::time::sleep(pause).await;
                         }
                     }
-                    if let (Some((partition, epoch)), Err(error)) =
-                        (result.unconfirmed.take(), &result.outcome)
-                    {
-                        result.outcome =
-                            Err(confirm_leader(&self.local, &partition, epoch, error.clone()).await);
-                    }
-                    let answer = self.answer(result);
+                    let answer = self.answer(assigned, chunk);
                     // The position can move without records, because of transaction markers.
-                    if answer.as_ref().is_ok_and(|answer| answer.records.is_empty()) {
+                    if answer.records.is_empty() {
                         tokio::task::yield_now().await;
                         continue;
                     }
-                    return Some(answer);
+                    return Some(Ok(answer));
                 }
                 None => {
                     tokio::select! {
-                        () = self.reader.marked() => {}
+                        () = self.reader.changed() => {}
                         () = self.stopping.wait() => {
                             self.done = true;
                             return Some(Err(errors::shutting_down()));
@@ -215,9 +215,7 @@ impl Tail {
         }
     }
 
-    fn answer(&mut self, result: PartitionRead) -> Result<v1::TailResponse, ApiError> {
-        let PartitionRead { topic, index, outcome, .. } = result;
-        let chunk = outcome.inspect_err(|_| self.done = true)?;
+    fn answer(&mut self, Assigned { topic, index, .. }: Assigned, chunk: Chunk) -> v1::TailResponse {
         if let Some(ends) = &mut self.ends
             && ends.get(&index).is_some_and(|end| chunk.next_offset >= *end)
         {
@@ -229,7 +227,7 @@ impl Tail {
             v1::partition_data::Data::RecordBatches(_) => Vec::new(),
         };
         self.left = self.left.saturating_sub(records.len() as u64);
-        let high_watermark = chunk.high_watermark.get();
-        Ok(v1::TailResponse { partition: index, records, high_watermark, ..Default::default() })
+        let high_watermark = chunk.ends.high_watermark.get();
+        v1::TailResponse { partition: index, records, high_watermark, ..Default::default() }
     }
 }

@@ -1,14 +1,14 @@
 //! Reads whole batches from the file into a pooled buffer. Removes the batches that the reader must not see.
 
 use super::aborts::Aborted;
-use super::segment_list::SegmentList;
 use super::{Lifecycle, Log};
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::AbortedTransaction;
 use crate::pool::PooledBuffer;
-use crate::segment::{ScanError, Segment};
+use crate::segment::{ScanError, Scanned, Segment};
 use crate::storage::LogFile;
 use bytes::Bytes;
+use std::io;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{Attributes, BatchError, BatchHeader, HEADER_LEN, check_crc};
@@ -33,13 +33,14 @@ pub enum ReadBound {
 }
 
 impl ReadBound {
-    /// Whether the reader must not see some of the batches with these attributes.
-    fn may_hide(self, attributes: Attributes) -> bool {
-        match self {
-            ReadBound::HighWatermark => attributes.is_control(),
-            ReadBound::LastStable => attributes.is_control() || attributes.is_transactional(),
-            ReadBound::Stored | ReadBound::StoredStable | ReadBound::LogEnd => false,
-        }
+    /// Whether the reader stops before the first open transaction.
+    pub fn is_stable(self) -> bool {
+        matches!(self, ReadBound::LastStable | ReadBound::StoredStable)
+    }
+
+    /// Whether batches that the reader must not see are removed.
+    pub fn hides(self) -> bool {
+        matches!(self, ReadBound::HighWatermark | ReadBound::LastStable)
     }
 }
 
@@ -74,20 +75,23 @@ pub(super) const OPTIMISTIC_READS: usize = 3;
 /// How many read positions are remembered for each log. That many sequential readers need no index lookup.
 const HINTS: usize = 4;
 
-/// Where earlier reads ended. The next read of a sequential reader starts there.
+/// Where earlier reads ended, and where those began that needed the index. The next read of a sequential reader
+/// starts there.
 #[derive(Debug, Default)]
 pub(super) struct Hints {
     entries: [Option<Hint>; HINTS],
     next: usize,
 }
 
-/// The batch that begins at `offset` is at `position` of the segment with this base offset.
+/// The batch that contains `offset` is at `position` of the segment with this base offset.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hint {
     pub generation: u64,
     pub segment: Offset,
     pub offset: Offset,
     pub position: u64,
+    /// The records before the position end at this offset.
+    pub least: Offset,
 }
 
 /// The largest result of one read in bytes, unless a single batch is larger. It limits the buffer, whatever a
@@ -146,6 +150,17 @@ impl SegmentRead {
     }
 }
 
+/// What to read from a log.
+#[derive(Debug, Clone, Copy)]
+struct Request {
+    from: Offset,
+    max_bytes: usize,
+    bound: ReadBound,
+    min_one_batch: bool,
+    /// If false, the read fails where it would need the disk.
+    may_wait: bool,
+}
+
 /// How far a read may go in one segment.
 struct Limits {
     /// Only batches that end below this offset are returned.
@@ -154,6 +169,23 @@ struct Limits {
     min_one_batch: bool,
     /// The end offset of the segment. No batch may exceed it. `None` for the active segment.
     segment_end: Option<Offset>,
+    /// If false, the read fails where it would need the disk.
+    may_wait: bool,
+}
+
+impl Limits {
+    fn read(&self, file: &dyn LogFile, bytes: &mut [u8], position: u64) -> io::Result<()> {
+        if self.may_wait { file.read_exact_at(bytes, position) } else { file.read_cached_at(bytes, position) }
+    }
+
+    /// Call this before a step that may need the disk.
+    fn check_wait(&self, segment: &Segment) -> Result<(), StorageError> {
+        if self.may_wait { Ok(()) } else { Err(would_wait(segment)) }
+    }
+}
+
+fn would_wait(segment: &Segment) -> StorageError {
+    StorageError::io("read", &segment.path(), io::ErrorKind::WouldBlock.into())
 }
 
 impl Log {
@@ -171,9 +203,10 @@ impl Log {
         min_one_batch: bool,
     ) -> Result<LogRead, ReadError> {
         self.make_room_for_files();
+        let request = Request { from, max_bytes, bound, min_one_batch, may_wait: true };
         for _ in 0..OPTIMISTIC_READS {
             let generation = self.generation.load(Ordering::Acquire);
-            let result = self.read_once(from, max_bytes, bound, min_one_batch, generation);
+            let result = self.read_once(request, generation);
             if generation.is_multiple_of(2) && self.generation.load(Ordering::Acquire) == generation {
                 return result.map_err(|err| self.with_damage(from, err));
             }
@@ -181,19 +214,29 @@ impl Log {
         // A truncation holds this lock.
         let appender = self.appender();
         let generation = self.generation.load(Ordering::Acquire);
-        let result = self.read_once(from, max_bytes, bound, min_one_batch, generation);
+        let result = self.read_once(request, generation);
         drop(appender);
         result.map_err(|err| self.with_damage(from, err))
     }
 
-    fn read_once(
+    /// Like [`Log::read`], but never waits for the disk. `None` if it would have to, and after any error. Call
+    /// [`Log::read`] then.
+    pub fn read_cached(
         &self,
         from: Offset,
         max_bytes: usize,
         bound: ReadBound,
         min_one_batch: bool,
-        generation: u64,
-    ) -> Result<LogRead, ReadError> {
+    ) -> Option<LogRead> {
+        let generation = self.generation.load(Ordering::Acquire);
+        let read =
+            self.read_once(Request { from, max_bytes, bound, min_one_batch, may_wait: false }, generation);
+        read.ok()
+            .filter(|_| generation.is_multiple_of(2) && self.generation.load(Ordering::Acquire) == generation)
+    }
+
+    fn read_once(&self, request: Request, generation: u64) -> Result<LogRead, ReadError> {
+        let Request { from, max_bytes, bound, min_one_batch, may_wait } = request;
         if self.lifecycle() == Lifecycle::Deleted {
             return Err(StorageError::Deleted { partition: self.topic_partition().clone() }.into());
         }
@@ -229,25 +272,28 @@ impl Log {
         let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
         for (i, segment) in segments.iter().enumerate().skip(first) {
             let segment_end = segments.get(i + 1).map(|next| next.base());
-            let limits = Limits { below, max_bytes, min_one_batch, segment_end };
-            if from >= below || segment.base() >= below {
+            let limits = Limits { below, max_bytes, min_one_batch, segment_end, may_wait };
+            if from >= below || segment.base() >= below || (max_bytes == 0 && !min_one_batch) {
                 break;
             }
             self.refuse_foreign(segment, from)?;
-            let visible =
-                self.read_segment(segment, from, &limits, generation).and_then(|piece| match piece {
-                    Some(piece) if bound.may_hide(piece.attributes) => {
-                        self.remove_hidden(piece, bound, &segments, i, from).map(Some)
+            let visible = self.read_segment(segment, from, &limits, generation).and_then(|piece| {
+                let Some(mut piece) = piece else { return Ok(None) };
+                let mut aborted = Aborted::default();
+                if bound.is_stable() && piece.attributes.is_transactional() {
+                    // Only the index of the active segment is certain to be loaded.
+                    if segments.with_aborts_from(i).first().is_some_and(|at| at + 1 < segments.len()) {
+                        limits.check_wait(segment)?;
                     }
-                    Some(piece)
-                        if bound == ReadBound::StoredStable && piece.attributes.is_transactional() =>
-                    {
-                        read.aborted =
-                            self.aborted_between(&segments, i, from, piece.next_offset)?.into_list();
-                        Ok(Some(piece))
-                    }
-                    piece => Ok(piece),
-                });
+                    aborted = self.aborted_between(&segments, i, from, piece.next_offset)?;
+                }
+                if !bound.hides() {
+                    read.aborted = aborted.into_list();
+                } else if piece.attributes.is_control() || !aborted.is_empty() {
+                    piece.remove(|header| header.attributes.is_control() || aborted.contains(header));
+                }
+                Ok::<_, ReadError>(Some(piece))
+            });
             let piece = match visible {
                 Err(err) if self.log_start_offset() > from && err.code() == ErrorCode::StorageError => {
                     // Retention deleted the file meanwhile.
@@ -272,27 +318,6 @@ impl Log {
         Ok(read)
     }
 
-    /// Removes the markers from what was read at `from` in the segment `segments[at]`, and the aborted
-    /// transactions if the reader wants only committed ones.
-    fn remove_hidden(
-        &self,
-        mut read: SegmentRead,
-        bound: ReadBound,
-        segments: &SegmentList,
-        at: usize,
-        from: Offset,
-    ) -> Result<SegmentRead, ReadError> {
-        let aborted = if bound == ReadBound::LastStable && read.attributes.is_transactional() {
-            self.aborted_between(segments, at, from, read.next_offset)?
-        } else {
-            Aborted::default()
-        };
-        if read.attributes.is_control() || !aborted.is_empty() {
-            read.remove(|header| header.attributes.is_control() || aborted.contains(header));
-        }
-        Ok(read)
-    }
-
     /// Reads batches of one segment, from the one that contains `from`. `None` if no batch of the segment
     /// ends at or after `from`.
     fn read_segment(
@@ -303,18 +328,19 @@ impl Log {
         generation: u64,
     ) -> Result<Option<SegmentRead>, ReadError> {
         let size = segment.size();
-        if let Some(position) = self.take_hint(generation, segment.base(), from)
-            && let Some(found) =
-                self.read_batches(segment, (position, from), size, from, limits, generation)?
+        // The first batch of a segment needs no index.
+        let start = (from == segment.base()).then_some((0, from));
+        if let Some(hint) = self.take_hint(generation, segment.base(), from).or(start)
+            && let Some(found) = self.read_batches(segment, hint, size, from, limits, generation)?
         {
             return Ok(Some(found));
         }
-        match segment.locate(from)? {
-            Some(batch) => {
-                self.read_batches(segment, (batch.position, segment.base()), size, from, limits, generation)
-            }
-            None => Ok(None),
-        }
+        limits.check_wait(segment)?;
+        let Some(Scanned { position, .. }) = segment.locate(from)? else { return Ok(None) };
+        // A reader that does not wait for the result finds it in the page cache next time.
+        let base = segment.base();
+        self.leave_hint(Hint { generation, segment: base, offset: from, position, least: base });
+        self.read_batches(segment, (position, base), size, from, limits, generation)
     }
 
     /// Reads batches at a byte position. The records before that position end at `least`. `None` if no batch that ends
@@ -329,16 +355,19 @@ impl Log {
         generation: u64,
     ) -> Result<Option<SegmentRead>, ReadError> {
         let io = |err| StorageError::io("read", &segment.path(), err);
-        let file = segment.open_file()?;
+        let file = match limits.may_wait {
+            true => segment.open_file()?,
+            false => segment.file_if_open().ok_or_else(|| would_wait(segment))?,
+        };
         let available = usize::try_from(size.saturating_sub(position)).unwrap_or(usize::MAX);
         let mut want = limits.max_bytes.max(HEADER_LEN).min(available);
         if (LARGE_BATCH..available).contains(&want) {
-            want = without_cut_batch(&*file, position, want);
+            want = without_cut_batch(&*file, position, want, limits);
         }
         loop {
             let mut buffer = self.memory.pool.take(want);
             let bytes = &mut buffer.bytes_mut()[..want];
-            file.read_exact_at(bytes, position).map_err(io)?;
+            limits.read(&*file, bytes, position).map_err(io)?;
             let Ok(first) = BatchHeader::parse(bytes) else { return Ok(None) };
             if first.last_offset() < from || first.size() > available {
                 return Ok(None);
@@ -353,7 +382,10 @@ impl Log {
             if let Some((at, reason)) = damage.filter(|_| end == 0) {
                 return Err(segment.scan_error(ScanError::Bad { position: position + at as u64, reason }));
             }
-            if is_after_gap && next_batch_overlaps(&*file, position + end as u64, size, next_offset) {
+            if is_after_gap
+                && next_batch_overlaps(&*file, position + end as u64, size, next_offset, limits)
+                    .map_err(io)?
+            {
                 let reason = BatchError::OutOfPlace {
                     first: first.base_offset,
                     last: first.last_offset(),
@@ -381,17 +413,18 @@ impl Log {
                 continue;
             }
             let position = position + end as u64;
-            self.leave_hint(Hint { generation, segment: segment.base(), offset: next_offset, position });
+            let (segment, least) = (segment.base(), next_offset);
+            self.leave_hint(Hint { generation, segment, offset: next_offset, position, least });
             let buffer = Some(buffer);
             return Ok(Some(SegmentRead { buffer, len: end, next_offset, last_epoch, attributes }));
         }
     }
 
-    fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<u64> {
+    fn take_hint(&self, generation: u64, segment: Offset, offset: Offset) -> Option<(u64, Offset)> {
         let hints = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let fits =
             |hint: &&Hint| hint.generation == generation && hint.segment == segment && hint.offset == offset;
-        hints.entries.iter().flatten().find(fits).map(|hint| hint.position)
+        hints.entries.iter().flatten().find(fits).map(|hint| (hint.position, hint.least))
     }
 
     fn leave_hint(&self, hint: Hint) {
@@ -412,10 +445,10 @@ impl Log {
 
 /// How many of the `most` bytes at `position` are worth reading. Of a large batch that does not fit, only the header
 /// is.
-fn without_cut_batch(file: &dyn LogFile, position: u64, most: usize) -> usize {
+fn without_cut_batch(file: &dyn LogFile, position: u64, most: usize, limits: &Limits) -> usize {
     let (mut end, mut bytes) = (0, [0; HEADER_LEN]);
     while end + HEADER_LEN <= most
-        && file.read_exact_at(&mut bytes, position + end as u64).is_ok()
+        && limits.read(file, &mut bytes, position + end as u64).is_ok()
         && let Ok(header) = BatchHeader::parse(&bytes)
         && header.size() >= LARGE_BATCH
     {
@@ -428,11 +461,19 @@ fn without_cut_batch(file: &dyn LogFile, position: u64, most: usize) -> usize {
 }
 
 /// Whether the batch at `position` begins below `least`. Then the offsets of the batch before it are wrong.
-fn next_batch_overlaps(file: &dyn LogFile, position: u64, size: u64, least: Offset) -> bool {
+fn next_batch_overlaps(
+    file: &dyn LogFile,
+    position: u64,
+    size: u64,
+    least: Offset,
+    limits: &Limits,
+) -> io::Result<bool> {
+    if position + HEADER_LEN as u64 > size {
+        return Ok(false);
+    }
     let mut bytes = [0; HEADER_LEN];
-    position + HEADER_LEN as u64 <= size
-        && file.read_exact_at(&mut bytes, position).is_ok()
-        && BatchHeader::parse(&bytes).is_ok_and(|next| next.base_offset < least)
+    limits.read(file, &mut bytes, position)?;
+    Ok(BatchHeader::parse(&bytes).is_ok_and(|next| next.base_offset < least))
 }
 
 /// The valid batches in a buffer that begins with a batch.

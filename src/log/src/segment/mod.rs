@@ -231,6 +231,12 @@ impl Segment {
         self.file().map_err(|err| StorageError::io("open", &self.path(), err))
     }
 
+    /// The file, unless it must be opened first.
+    pub fn file_if_open(&self) -> Option<Arc<dyn LogFile>> {
+        self.used.store(true, Ordering::Relaxed);
+        self.file.try_lock().ok()?.clone()
+    }
+
     /// Whether the file is open.
     pub fn is_open(&self) -> bool {
         locked(&self.file).is_some()

@@ -4,8 +4,9 @@
 use super::SyncBatch;
 use super::os::retry;
 use rustix::fs::{FallocateFlags, Mode, OFlags};
+use rustix::io::ReadWriteFlags;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -51,6 +52,12 @@ pub(super) fn open_direct(path: &Path) -> io::Result<Option<File>> {
         Err(err) if err.kind() == io::ErrorKind::InvalidInput => Ok(None),
         Err(err) => Err(err),
     }
+}
+
+/// Reads from the page cache. Returns `false` unless all bytes were there, and if the file system cannot tell.
+pub(super) fn read_cached(file: &File, buf: &mut [u8], offset: u64) -> bool {
+    let len = buf.len();
+    rustix::io::preadv2(file, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT) == Ok(len)
 }
 
 /// Reserves disk space without a change of the file's length. Does nothing if the file system does not

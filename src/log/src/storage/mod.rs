@@ -185,6 +185,12 @@ pub trait LogFile: Debug + Send + Sync {
         }
         Ok(())
     }
+    /// Like [`LogFile::read_exact_at`], but never waits for the disk. Fails with `WouldBlock` if the bytes may
+    /// not be in memory.
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        let _ = (buf, offset);
+        Err(io::ErrorKind::WouldBlock.into())
+    }
     /// Writes all of `bufs`, one after another, from `offset` on. After an error any first part may be
     /// written.
     fn write_all_at(&self, bufs: &mut [IoSlice<'_>], offset: u64) -> io::Result<()>;

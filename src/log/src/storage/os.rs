@@ -54,8 +54,8 @@ impl OsStorage {
         OsStorage { is_portable: false }
     }
 
-    /// The file system of this machine as it is used on macOS: without batches, direct I/O and reserved space.
-    /// Tests run this form on Linux too.
+    /// The file system of this machine as it is used on macOS: without batches, direct I/O, reserved space
+    /// and reads that do not wait. Tests run this form on Linux too.
     pub fn portable() -> Self {
         OsStorage { is_portable: true }
     }
@@ -257,6 +257,12 @@ impl LogFile for OsFile {
                 other => return other,
             }
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        let is_read = !self.storage.is_portable && linux::read_cached(&self.file, buf, offset);
+        if is_read { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 
     fn write_all_at(&self, mut bufs: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {

@@ -1,19 +1,30 @@
-//! Reading a partition's stored batches for consumers, whatever the protocol is in which they are sent.
+//! Reads a partition's stored batches for consumers, whatever the protocol is in which they are sent.
 
+mod batches;
 pub mod divergence;
-mod stored;
 
-pub use stored::{StoredRead, read_stored, update_ends};
+pub use batches::Batches;
 
 use crate::errors;
 use crate::replicas::Partition;
-use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_core::Offset;
+use thalweg_core::stored_read::Ends;
 use thalweg_log::ReadBound;
 use thalweg_proto::ApiError;
+use thalweg_runtime::blocking;
 use tokio::time::Instant;
+
+/// What to read from a partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Read {
+    /// The first offset.
+    pub from: Offset,
+    /// How far the reader may read, and which batches it gets.
+    pub bound: ReadBound,
+    /// How much to read.
+    pub limits: ReadLimits,
+}
 
 /// How much to read at once.
 #[derive(Debug, Clone, Copy)]
@@ -24,93 +35,44 @@ pub struct ReadLimits {
     pub whole_first: bool,
 }
 
-/// How many reads of the log one call makes if the reader must not see any of the batches there.
-const MAX_HIDDEN_READS: usize = 64;
-
-/// Whole batches of one partition, as stored.
-#[derive(Debug)]
-pub struct StoredBatches {
-    /// The batches, without transaction markers. With [`ReadBound::LastStable`] also without aborted
-    /// transactions. Empty if there is nothing else before `next_offset`.
-    pub data: Bytes,
-    /// The number of records in the batches, by their headers.
-    pub records: u64,
-    /// Where to continue. This may be above the end of the last batch, and is always above the requested
-    /// offset.
-    pub next_offset: Offset,
-    /// The end of what this reader may read.
-    pub readable_end: Offset,
-    /// The high watermark.
-    pub high_watermark: Offset,
-    /// The last stable offset.
-    pub last_stable_offset: Offset,
-    /// The first offset in the log.
-    pub log_start_offset: Offset,
-    /// The leader epoch of the last batch before `next_offset`.
-    pub last_epoch: LeaderEpoch,
-}
-
-/// Reads batches from `from` on. `None` if there is nothing to read. Blocks for file I/O; near the end of the
-/// log, the data is in the page cache.
+/// Reads batches and checks their checksums. If they are in the page cache, this ends at once. Otherwise it waits
+/// for `turn`, and reads on another thread. The result of `turn` is kept until that read has ended.
 ///
 /// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`. Damaged batches are also a `STORAGE_ERROR`, and are then
 /// repaired from another replica.
-pub fn read_batches(
-    partition: &Partition,
-    from: Offset,
-    bound: ReadBound,
-    limits: ReadLimits,
-) -> Result<Option<StoredBatches>, ApiError> {
+pub async fn read(
+    partition: &Arc<Partition>,
+    wanted: Read,
+    turn: impl Future<Output: Send + 'static>,
+) -> Result<Batches, ApiError> {
+    let Read { bound, limits: ReadLimits { max_bytes, whole_first }, .. } = wanted;
+    let read_cached = |at| partition.log().read_cached(at, max_bytes, bound, whole_first).ok_or(());
+    if let Ok(batches) = batches::collect(wanted, read_cached) {
+        return Ok(batches);
+    }
+    let (partition, turn) = (Arc::clone(partition), turn.await);
+    let done = blocking::run(move || (read_blocking(&partition, wanted), turn)).await;
+    done.map_err(|error| errors::internal("the records could not be read", error))?.0
+}
+
+/// Like [`read`], for a thread that may wait for the disk.
+pub fn read_blocking(partition: &Partition, wanted: Read) -> Result<Batches, ApiError> {
+    let (log, ReadLimits { max_bytes, whole_first }) = (partition.log(), wanted.limits);
+    batches::collect(wanted, |at| log.read(at, max_bytes, wanted.bound, whole_first))
+        .map_err(|error| errors::of_read(&error, log.high_watermark()))
+}
+
+/// The offsets that the log has now.
+pub fn ends(partition: &Partition) -> Ends {
     let log = partition.log();
-    let read_at = |at| {
-        let read = log.read(at, limits.max_bytes, bound, limits.whole_first);
-        read.map_err(|error| errors::of_read(&error, log.high_watermark()))
-    };
-    let (mut read, mut last_epoch) = (read_at(from)?, LeaderEpoch::NONE);
-    let mut at = from;
-    for _ in 0..MAX_HIDDEN_READS {
-        last_epoch = last_epoch.max(read.last_epoch);
-        if !read.data.is_empty() || read.next_offset == at {
-            break;
-        }
-        at = read.next_offset;
-        read = read_at(at)?;
-    }
-    last_epoch = last_epoch.max(read.last_epoch);
-    if read.next_offset == from {
-        return Ok(None);
-    }
-    Ok(Some(StoredBatches {
-        records: count_records(&read.data),
-        data: read.data,
-        next_offset: read.next_offset,
-        readable_end: match bound {
-            ReadBound::LastStable => read.last_stable_offset.min(read.high_watermark),
-            _ => read.high_watermark,
-        },
-        high_watermark: read.high_watermark,
-        last_stable_offset: read.last_stable_offset,
-        log_start_offset: read.log_start_offset,
-        last_epoch,
-    }))
+    // In this order, the last stable offset is not above the high watermark.
+    let (last_stable_offset, high_watermark) = (log.last_stable_offset(), log.high_watermark());
+    Ends { high_watermark, last_stable_offset, log_start_offset: log.log_start_offset() }
 }
 
 /// The end of what a reader with this bound may read now.
 pub fn readable_end(partition: &Partition, bound: ReadBound) -> Offset {
-    match bound {
-        ReadBound::LastStable => partition.log().last_stable_offset(),
-        _ => partition.log().high_watermark(),
-    }
-}
-
-/// Counts the records of whole batches by their headers.
-fn count_records(batches: &[u8]) -> u64 {
-    let (mut rest, mut count) = (batches, 0);
-    while let Ok(header) = BatchHeader::parse(rest) {
-        count += u64::from(header.record_count.unsigned_abs());
-        rest = rest.get(header.size()..).unwrap_or_default();
-    }
-    count
+    ends(partition).readable(bound.is_stable())
 }
 
 /// Waits until the partition's high watermark can be returned to clients. A new leader may know a lower one

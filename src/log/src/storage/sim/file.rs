@@ -88,6 +88,14 @@ impl LogFile for SimFile {
         Ok(n)
     }
 
+    /// The second half of a file counts as cached, so that tests take both ways.
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        if offset < self.len()? / 2 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.read_exact_at(buf, offset)
+    }
+
     fn write_all_at(&self, bufs: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
         let is_aligned = |buf: &IoSlice<'_>| {
             buf.as_ptr().align_offset(DIRECT_ALIGN) == 0 && buf.len().is_multiple_of(DIRECT_ALIGN)
