@@ -18,9 +18,10 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
     match bug {
         Bug::AckBeforeSync => (Profile::Blackouts, &[]),
         Bug::IsrWithoutEpochs => (Profile::Volumes, &[]),
-        Bug::HighWatermarkAhead | Bug::TruncateToHighWatermark | Bug::NoDeduplication => {
-            (Profile::Mixed, &[])
-        }
+        Bug::FollowerServesUncommitted
+        | Bug::HighWatermarkAhead
+        | Bug::TruncateToHighWatermark
+        | Bug::NoDeduplication => (Profile::Mixed, &[]),
         Bug::CommitBeforeDurable | Bug::CommitOfAnybody | Bug::MoveBeforeGivenBack | Bug::UnfencedOwner => {
             (Profile::Coordinators, &[])
         }

@@ -64,11 +64,13 @@ pub enum Bug {
     NextMarkerDecides,
     /// Each new cluster gives out the same producer ids.
     SameProducerIds,
+    /// A follower serves records above the high watermark.
+    FollowerServesUncommitted,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 25] = [
+    pub const ALL: [Bug; 26] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -94,6 +96,7 @@ impl Bug {
         Bug::LostMarkerStays,
         Bug::NextMarkerDecides,
         Bug::SameProducerIds,
+        Bug::FollowerServesUncommitted,
     ];
 
     /// The name of the bug.
@@ -124,6 +127,7 @@ impl Bug {
             Bug::LostMarkerStays => "lost-marker-stays",
             Bug::NextMarkerDecides => "next-marker-decides",
             Bug::SameProducerIds => "same-producer-ids",
+            Bug::FollowerServesUncommitted => "follower-serves-uncommitted",
         }
     }
 

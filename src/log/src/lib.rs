@@ -36,7 +36,8 @@ pub mod state_file;
 pub mod storage;
 mod summary;
 mod tail;
-pub mod uuid_text;
+mod unsynced;
+mod uuid_text;
 mod volume;
 
 pub use cleaner::{
@@ -62,5 +63,6 @@ pub use producer_state::SequenceError;
 pub use saved_metadata::{SAVED_METADATA, read_saved_metadata};
 pub use set_aside::{KnownTopic, SET_ASIDE_NOTE, SetAside};
 pub use tail::DEFAULT_TAIL_BYTES;
+pub use unsynced::{DEFAULT_MAX_UNSYNCED_BYTES, Unsynced};
 pub use uuid_text::DirectoryId;
 pub use volume::FlushObserver;

@@ -1,14 +1,17 @@
 //! A pool of read buffers. Reused buffers need not be zeroed, and cause no page faults.
 
 use crate::tail::TailBudget;
+use crate::unsynced::Unsynced;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Memory that all logs of a process share: read buffers, and the limit for their tails.
+/// Memory that all logs of a process share: read buffers, and the limits for their tails and their unsynced
+/// bytes.
 #[derive(Debug)]
 pub(crate) struct Memory {
     pub pool: Arc<BufferPool>,
     pub tails: Arc<TailBudget>,
+    pub unsynced: Arc<Unsynced>,
 }
 
 /// The smallest buffer in bytes.

@@ -64,6 +64,8 @@ pub(crate) struct Registry {
     pub all: LogSet,
     /// The logs whose policy has contained `compact` since they were opened.
     pub compacted: LogSet,
+    /// The logs that have had an open transaction since they were opened.
+    pub transactional: LogSet,
     /// The logs that have `flush.ms` and may have unsynced records. A log knows whether it is in the list, so
     /// it is there once.
     cached: Mutex<Vec<Weak<Log>>>,
@@ -74,6 +76,7 @@ impl Registry {
     pub fn forget(&self, partition: &TopicPartition) {
         self.all.remove(partition);
         self.compacted.remove(partition);
+        self.transactional.remove(partition);
     }
 
     /// Adds a log that must be synced when its `flush.ms` has passed.

@@ -265,7 +265,7 @@ impl Log {
     ) -> Result<(), StorageError> {
         let disk_space = &self.volume.disk_space;
         disk_space.take(len).map_err(|err| self.disk_full_error(segment, err))?;
-        // A reservation can wait for the disk, which may be busy with cached writes for seconds.
+        // A reservation can wait for the disk, which may be busy with cached writes. See `next_segment.rs`.
         if disk_space.is_ample() && !config.write_caching {
             segment.reserve_for(len, config);
         }
@@ -308,7 +308,7 @@ impl Log {
     ) {
         let mut end = self.log_end_offset();
         let before = end;
-        let (mut is_transactional, mut ended) = (false, Vec::new());
+        let (mut is_transactional, mut ended, mut bytes) = (false, Vec::new(), 0);
         for (header, marker) in batches {
             is_transactional |= header.attributes.is_transactional();
             if appender.producers.is_incomplete()
@@ -320,7 +320,7 @@ impl Log {
             }
             ended.extend(apply(&mut appender.producers, header, marker.as_ref(), now));
             end = header.next_offset();
-            appender.bytes_since_flush += header.size() as u64;
+            bytes += header.size() as u64;
         }
         if is_transactional {
             self.note_ended(appender, &ended);
@@ -334,6 +334,8 @@ impl Log {
             appender.dirty_since = Some(now);
             self.list_as_cached(appender);
         }
+        appender.bytes_since_flush.add(bytes);
+        appender.note_rate(now);
         appender.busy = true;
         // Publish the new end last: a reader that sees it may read up to it.
         self.log_end.store(end.get(), Ordering::Release);
@@ -354,11 +356,13 @@ impl Log {
         self.write_aborts(appender);
         let open = appender.producers.first_undecided_offset();
         self.undecided.update(open, ended, self.high_watermark());
+        self.list_if_transactional(appender);
     }
 
     fn wants_flush(&self, appender: &Appender, config: &LogConfig) -> bool {
         !config.write_caching
-            || appender.bytes_since_flush >= MAX_CACHED_BYTES
+            || appender.bytes_since_flush.bytes() >= MAX_CACHED_BYTES
+            || self.memory.unsynced.needs_syncs()
             || config.flush_messages.is_some_and(|limit| appender.since_flush >= limit)
     }
 

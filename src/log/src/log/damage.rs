@@ -104,6 +104,11 @@ impl Log {
         Offset(self.known_end.load(Ordering::Acquire)).max(self.log_end_offset())
     }
 
+    /// Whether a segment waits for its repair.
+    pub fn has_damage(&self) -> bool {
+        !self.damage().is_empty()
+    }
+
     /// The segments with records that cannot be read.
     pub fn damaged(&self) -> Vec<DamagedRange> {
         let known = self.damage().clone();

@@ -8,6 +8,7 @@ use crate::journal::Frame;
 use crate::producer_state::Snapshot;
 use crate::segment::Segment;
 use crate::storage::{BatchedStorage, Storage};
+use crate::unsynced::UnsyncedPart;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError, TryLockError, Weak};
@@ -41,6 +42,7 @@ pub(crate) struct JournaledLog<'a> {
     sync_position: MutexGuard<'a, SyncPosition>,
     reached: (Offset, u64),
     target: Offset,
+    _bytes: UnsyncedPart,
 }
 
 impl JournaledLog<'_> {
@@ -96,7 +98,9 @@ impl Log {
         if self.lifecycle() == Lifecycle::Deleted {
             return Ok(());
         }
-        self.flush_if(must).inspect_err(|_| self.report_failed())
+        self.flush_if(must).inspect_err(|_| self.report_failed())?;
+        self.prepare_next_segment();
+        Ok(())
     }
 
     /// Syncs all records appended so far and calls the listener. Blocks. Appends go on meanwhile.
@@ -111,7 +115,8 @@ impl Log {
         // reported as stable.
         let mut sync_position = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
         let is_new = || !self.appender().unsynced.is_empty() || self.flushed_offset() < self.log_end_offset();
-        if !must && !is_new() {
+        // Bytes still count if their records were truncated.
+        if !must && !is_new() && self.appender().bytes_since_flush.bytes() == 0 {
             self.report_flushed(self.flushed_offset());
             return Ok(());
         }
@@ -138,12 +143,11 @@ impl Log {
     /// Makes all records appended so far stable in the segment files. Returns their end offset.
     fn sync_segments(&self, sync_position: &mut SyncPosition) -> Result<Offset, StorageError> {
         self.volume.check()?;
-        let (target, closed, active, size) = {
+        let (target, closed, active, size, _bytes) = {
             let mut appender = self.appender();
-            (appender.since_flush, appender.bytes_since_flush, appender.dirty_since) = (0, 0, None);
             let active = Arc::clone(&appender.active);
             let size = active.size();
-            (self.log_end_offset(), appender.unsynced.clone(), active, size)
+            (self.log_end_offset(), appender.unsynced.clone(), active, size, appender.begin_sync())
         };
         // The order does not matter for safety, because the flushed offset moves only after all syncs. With
         // the oldest segment first, a crash loses only records at the end.
@@ -200,7 +204,7 @@ impl Log {
             Err(TryLockError::WouldBlock) => return JournalAttempt::Busy,
         };
         let Some((segment, from)) = sync_position.0 else { return JournalAttempt::NeedsSync };
-        let (target, active, size) = {
+        let (target, active, size, _bytes) = {
             let mut appender = match self.appender.try_lock() {
                 Ok(appender) => appender,
                 Err(TryLockError::Poisoned(appender)) => appender.into_inner(),
@@ -223,8 +227,7 @@ impl Log {
                 Some(len) if len <= most => {}
                 _ => return JournalAttempt::NeedsSync,
             }
-            (appender.since_flush, appender.bytes_since_flush, appender.dirty_since) = (0, 0, None);
-            (self.log_end_offset(), active, size)
+            (self.log_end_offset(), active, size, appender.begin_sync())
         };
         let Ok(file) = active.file() else { return JournalAttempt::NeedsSync };
         let read = |bytes: &mut [u8]| file.read_exact_at(bytes, from);
@@ -234,7 +237,13 @@ impl Log {
         }
         // Set this now, so that it is correct whether or not the frame is written.
         self.journaled.store(true, Ordering::Release);
-        JournalAttempt::Added(JournaledLog { log: self, sync_position, reached: (segment, size), target })
+        JournalAttempt::Added(JournaledLog {
+            log: self,
+            sync_position,
+            reached: (segment, size),
+            target,
+            _bytes,
+        })
     }
 
     /// Makes sure that a crash cannot restore records from the journal that are truncated next. Records that
@@ -277,9 +286,13 @@ impl Log {
         }
     }
 
-    /// Requests a sync if closed segments are not synced. Recovery then scans only the active segment.
+    /// Requests a sync if closed segments are not synced. Recovery then scans only the active segment. Also requests
+    /// one if the unsynced bytes of all logs are many: quiet logs must leave room for busy ones.
     pub(crate) fn flush_closed(&self) {
-        if !self.appender().unsynced.is_empty() {
+        let (appender, all) = (self.appender(), &self.memory.unsynced);
+        let holds_room = appender.bytes_since_flush.bytes() > 0 && all.bytes() > all.limit() / 8;
+        if !appender.unsynced.is_empty() || holds_room {
+            drop(appender);
             self.request_flush();
         }
     }
@@ -295,11 +308,8 @@ impl Log {
         if expired > 0 {
             tracing::debug!(partition = %self.topic_partition(), count = expired, "forgot idle producers");
         }
-        if !std::mem::take(&mut appender.busy)
-            && self.lifecycle() == Lifecycle::Open
-            && let Err(err) = appender.active.release_reserved()
-        {
-            tracing::warn!(partition = %self.topic_partition(), error = %err, "cannot release reserved space");
+        if !std::mem::take(&mut appender.busy) {
+            self.release_space(&mut appender);
         }
         for segment in segments.iter() {
             if Arc::ptr_eq(segment, &appender.active) {
@@ -345,10 +355,15 @@ impl Log {
 
     /// Releases the reserved disk space, whether or not the log is in use.
     pub(crate) fn release_reserved(&self) {
-        let appender = self.appender();
-        if self.lifecycle() == Lifecycle::Open
-            && let Err(err) = appender.active.release_reserved()
-        {
+        self.release_space(&mut self.appender());
+    }
+
+    fn release_space(&self, appender: &mut Appender) {
+        if self.lifecycle() != Lifecycle::Open {
+            return;
+        }
+        self.discard_next_segment(appender);
+        if let Err(err) = appender.active.release_reserved() {
             tracing::warn!(partition = %self.topic_partition(), error = %err, "cannot release reserved space");
         }
     }
@@ -403,6 +418,7 @@ impl Log {
             Lifecycle::Failed => self.check_writable()?,
         }
         self.volume.check()?;
+        self.discard_next_segment(&mut appender);
         let is_complete = !(batch.is_some() && appender.active.size() > 0 && appender.active.is_tiny());
         if is_complete {
             appender.active.seal()?;
@@ -431,8 +447,10 @@ impl Log {
     pub(crate) fn delete_with<E>(&self, rename: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
         let _flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
-        let _appender = self.appender();
+        let mut appender = self.appender();
+        self.discard_next_segment(&mut appender);
         rename()?;
+        appender.begin_sync();
         self.set_lifecycle(Lifecycle::Deleted);
         // The journal keeps the records until the rename is stable. By then another log may have this name,
         // so this log must not change the journal's entry.

@@ -134,6 +134,18 @@ impl Log {
         self.appender().producers.first_undecided_offset()
     }
 
+    /// Lets [`LogManager::transactional_logs`](crate::LogManager::transactional_logs) return this log, if it has an
+    /// undecided transaction.
+    pub(super) fn list_if_transactional(&self, appender: &super::Appender) {
+        let has_any = appender.producers.first_undecided_offset().is_some();
+        if has_any
+            && !self.is_deleted()
+            && !self.is_transactional.swap(true, std::sync::atomic::Ordering::AcqRel)
+        {
+            self.volume.registry.transactional.insert(self.topic_partition(), &self.me);
+        }
+    }
+
     /// The producers with an open transaction, the oldest transaction first.
     pub fn open_transactions(&self) -> Vec<ProducerEntry> {
         self.appender().producers.open_transactions().cloned().collect()

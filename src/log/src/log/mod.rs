@@ -24,6 +24,7 @@ mod lookup;
 mod lost_markers;
 mod markers;
 mod missed_deletes;
+mod next_segment;
 mod open;
 mod pieces;
 mod producers;
@@ -58,8 +59,10 @@ use crate::pool::Memory;
 use crate::producer_state::ProducerStates;
 use crate::segment::{Location, Segment};
 use crate::tail::Tail;
+use crate::unsynced::UnsyncedPart;
 use crate::volume::Volume;
 use fence::Fence;
+use next_segment::NextSegment;
 use read::{Hints, OPTIMISTIC_READS};
 use segment_list::{SegmentList, Segments};
 use std::collections::{BTreeMap, VecDeque};
@@ -114,6 +117,8 @@ pub struct Log {
     cleaning_postponed_until: AtomicI64,
     /// Whether the policy contained `compact` at any time since the log was opened.
     was_compacted: AtomicBool,
+    /// Whether the directory's registry lists the log as one with transactions.
+    is_transactional: AtomicBool,
     /// Closed segments that are damaged or missing: base offset and reason.
     damaged: Mutex<BTreeMap<Offset, String>>,
     /// Whether the log may lack records at its end that it had acknowledged.
@@ -149,7 +154,8 @@ struct Appender {
     /// Number of records since the last sync started.
     since_flush: u64,
     /// The bytes of these records.
-    bytes_since_flush: u64,
+    bytes_since_flush: UnsyncedPart,
+    next_segment: NextSegment,
     /// When the oldest unsynced record was appended.
     dirty_since: Option<Timestamp>,
     /// Whether the directory's registry lists the log as one that waits for `flush.ms`.
@@ -163,6 +169,14 @@ struct Appender {
     first_written: Option<Timestamp>,
     /// The latest time that a caller passed.
     now: Timestamp,
+}
+
+impl Appender {
+    /// Notes that a sync begins. Keep the result until it has ended.
+    fn begin_sync(&mut self) -> UnsyncedPart {
+        (self.since_flush, self.dirty_since) = (0, None);
+        self.bytes_since_flush.take()
+    }
 }
 
 /// The stages of a log's life. A log never returns to an earlier stage.

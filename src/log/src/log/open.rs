@@ -16,6 +16,7 @@ use crate::pool::Memory;
 use crate::producer_state::{EndedTransaction, ProducerStates};
 use crate::segment::{BatchScan, LOG_EXTENSION, Location, Segment, finish_swaps};
 use crate::tail::Tail;
+use crate::unsynced::UnsyncedPart;
 use crate::volume::Volume;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
@@ -177,7 +178,8 @@ impl Log {
             producers,
             unsynced: Vec::new(),
             since_flush: 0,
-            bytes_since_flush: 0,
+            bytes_since_flush: UnsyncedPart::new(&open.memory.unsynced),
+            next_segment: Default::default(),
             dirty_since: None,
             is_listed_as_cached: false,
             busy: false,
@@ -220,7 +222,8 @@ impl Log {
             producers: ProducerStates::new(Offset::ZERO),
             unsynced: Vec::new(),
             since_flush: 0,
-            bytes_since_flush: 0,
+            bytes_since_flush: UnsyncedPart::new(&open.memory.unsynced),
+            next_segment: Default::default(),
             dirty_since: None,
             is_listed_as_cached: false,
             busy: false,
@@ -275,6 +278,7 @@ fn assemble(
         uncleanable: AtomicBool::new(false),
         cleaning_postponed_until: AtomicI64::new(i64::MIN),
         was_compacted: AtomicBool::new(was_compacted),
+        is_transactional: AtomicBool::new(false),
         damaged: Mutex::default(),
         incomplete: AtomicBool::new(incomplete),
         known_end: AtomicI64::new(known_end.get()),
@@ -291,6 +295,7 @@ fn assemble(
     if was_compacted {
         volume.registry.compacted.insert(log.topic_partition(), &log.me);
     }
+    log.list_if_transactional(&log.appender());
     if log.is_unconfirmed() {
         volume.ask_for_repair();
     }

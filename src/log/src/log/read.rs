@@ -1,7 +1,7 @@
 //! Reads whole batches from the file into a pooled buffer. Removes the batches that the reader must not see.
 
 use super::aborts::Aborted;
-use super::{Lifecycle, Log};
+use super::{Lifecycle, Log, LogMode};
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::AbortedTransaction;
 use crate::pool::PooledBuffer;
@@ -250,6 +250,13 @@ impl Log {
             ReadBound::HighWatermark | ReadBound::Stored => high_watermark,
             ReadBound::LastStable | ReadBound::StoredStable => last_stable_offset,
             ReadBound::LogEnd => log_end_offset,
+        };
+        // With `may_wait`, the caller may hold the append lock.
+        let is_planted = planted(Bug::FollowerServesUncommitted) && !may_wait && !bound.is_stable();
+        let below = match is_planted && self.appender().fence.is_some_and(|at| at.mode == LogMode::Following)
+        {
+            true => log_end_offset,
+            false => below,
         };
         if from < log_start_offset || from > log_end_offset {
             return Err(ReadError::OffsetOutOfRange {

@@ -29,6 +29,7 @@ impl Log {
             return Ok(false);
         }
         if size + incoming.size > self.segment_limit(config)
+            || appender.should_roll_early(incoming.size)
             || self.is_old(appender, config, incoming.written).map_err(storage)?
         {
             return Ok(true);
@@ -92,7 +93,10 @@ impl Log {
             appender,
             Some(|snapshot: &Snapshot| snapshot.write_unsynced(&**storage, dir)),
         )?;
-        let new = self.create_unsynced_segment(base, config)?;
+        let new = match self.take_next_segment(appender, base, config) {
+            Some(prepared) => Arc::new(prepared),
+            None => self.create_unsynced_segment(base, config)?,
+        };
         // This is needed even if its batches are already stable, because its indexes and the roll are not.
         appender.unsynced.push(old);
         let mut segments = self.segments().to_vec();

@@ -312,6 +312,7 @@ impl Log {
         }
         self.undecided.note_restored(&appender.producers, end);
         self.undecided.reset(appender.producers.first_undecided_offset(), &restored.uncommitted);
+        self.list_if_transactional(appender);
         Ok(())
     }
 }

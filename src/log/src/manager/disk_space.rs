@@ -13,6 +13,11 @@ impl LogManager {
         self.dirs.iter().map(|dir| dir.volume.disk_space.state()).collect()
     }
 
+    /// The bytes of all logs that are not synced yet.
+    pub fn unsynced(&self) -> &crate::Unsynced {
+        &self.memory.unsynced
+    }
+
     /// Sets the callback for writes that are refused because of too little disk space. It must return at
     /// once. Only the first call has an effect.
     pub fn on_disk_full(&self, callback: Arc<dyn Fn() + Send + Sync>) {

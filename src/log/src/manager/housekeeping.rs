@@ -42,6 +42,11 @@ impl LogManager {
         }
     }
 
+    /// The logs that may have open transactions. Others cost nothing.
+    pub fn transactional_logs(&self) -> Vec<Arc<Log>> {
+        self.dirs.iter().flat_map(|dir| dir.volume.registry.transactional.logs()).collect()
+    }
+
     /// Ends periodic work that is in progress, because the broker stops. What is left is done when the logs
     /// are closed.
     pub fn interrupt_housekeeping(&self) {

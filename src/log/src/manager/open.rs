@@ -47,7 +47,8 @@ impl LogManager {
             dirs.push(DataDir::open(&storage, path, &config)?);
         }
         let pool = BufferPool::new(config.free_buffer_bytes);
-        let memory = Arc::new(Memory { pool, tails: TailBudget::new(config.tail_bytes) });
+        let unsynced = crate::Unsynced::new(config.max_unsynced_bytes);
+        let memory = Arc::new(Memory { pool, tails: TailBudget::new(config.tail_bytes), unsynced });
         let (mut logs, mut missing, mut deleted) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for dir in &dirs {
             // The time is only reported.

@@ -20,7 +20,7 @@ pub(crate) use index::MaxTimestamp;
 pub(crate) use intact::IntactBatches;
 pub(crate) use scan::{BatchScan, ScanError, Scanned};
 
-use crate::config::LogConfig;
+use crate::config::{FIRST_RESERVE_BYTES, LogConfig};
 use crate::error::{ReadError, StorageError};
 use crate::first_batches::FirstBatch;
 use crate::index as index_file;
@@ -101,10 +101,30 @@ impl Segment {
     pub fn create(location: Location, base: Offset, config: &LogConfig) -> io::Result<Segment> {
         let path = index_file::path_of(&location.dir, base.get(), LOG_EXTENSION);
         let file = location.storage.open(&path, OpenMode::Truncate)?;
+        Ok(Segment::empty(location, base, config, file))
+    }
+
+    /// Like [`Segment::create`], from an empty file in the same folder that has `reserved` bytes of disk space.
+    pub fn create_from(
+        location: Location,
+        base: Offset,
+        config: &LogConfig,
+        prepared: &Path,
+        reserved: u64,
+    ) -> io::Result<Segment> {
+        let path = index_file::path_of(&location.dir, base.get(), LOG_EXTENSION);
+        location.storage.rename(prepared, &path)?;
+        let file = location.storage.open(&path, OpenMode::ReadWrite)?;
+        let new = Segment::empty(location, base, config, file);
+        new.reserved.store(reserved, Ordering::Relaxed);
+        Ok(new)
+    }
+
+    fn empty(location: Location, base: Offset, config: &LogConfig, file: Arc<dyn LogFile>) -> Segment {
         let index = SegmentIndex::empty(&location.dir, base);
         let new = Segment::assemble(location, base, config, 0, file, Some(index), LastWrite::never());
         *locked(&new.known) = Known::written(Some(0));
-        Ok(new)
+        new
     }
 
     /// Opens the segment in an existing file.
@@ -113,7 +133,12 @@ impl Segment {
         let file = location.storage.open(&path, OpenMode::ReadWrite)?;
         let size = file.len()?;
         let last_write = LastWrite::of(file.modified()?);
-        Ok(Segment::assemble(location, base, config, size, file, None, last_write))
+        // A crash leaves reserved space, which must be released later. A little more than the size is normal.
+        let reserved =
+            file.allocated_bytes()?.filter(|allocated| *allocated > size + size / 8 + FIRST_RESERVE_BYTES);
+        let segment = Segment::assemble(location, base, config, size, file, None, last_write);
+        segment.reserved.store(reserved.unwrap_or(size), Ordering::Relaxed);
+        Ok(segment)
     }
 
     fn assemble(
@@ -208,6 +233,11 @@ impl Segment {
     /// Bytes of whole batches in the file.
     pub fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
+    }
+
+    /// Bytes of disk space that are reserved after the end.
+    pub fn reserved_left(&self) -> u64 {
+        self.reserved.load(Ordering::Relaxed).saturating_sub(self.size())
     }
 
     pub fn path(&self) -> PathBuf {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers outside of test functions are tests too")]
 
 mod aborted_index;
+mod cached_writes;
 mod catalogue;
 mod commits;
 mod compacted;
