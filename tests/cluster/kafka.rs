@@ -5,6 +5,7 @@ mod bad_input;
 mod groups;
 mod records;
 mod recovery;
+mod sessions;
 mod topics;
 mod transactions;
 mod versions;

@@ -147,7 +147,7 @@ fn scrape_all(cluster: &Cluster) -> BTreeMap<String, Vec<Family>> {
     all
 }
 
-fn get(address: &str) -> String {
+pub fn get(address: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();

@@ -11,5 +11,6 @@ mod kills;
 mod many;
 mod moving;
 mod no_copy;
+mod racks;
 mod settings;
 mod voters;

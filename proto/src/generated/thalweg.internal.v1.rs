@@ -4469,6 +4469,10 @@ pub struct ReplicateRequest {
     /// The number of additional bytes of batches that the leader may send.
     #[prost(uint64, tag = "5")]
     pub credit_bytes: u64,
+    /// If not 0: the follower has readers. The leader sends all high watermarks that it has not sent yet, and then repeats
+    /// this number. For some seconds it sends each new high watermark at once. The numbers rise on a stream.
+    #[prost(uint64, tag = "6")]
+    pub ping: u64,
 }
 /// The follower and the requested broker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4543,6 +4547,9 @@ pub struct ReplicateResponse {
     /// Updates of partitions. Updates without batches need no credit.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionNews>,
+    /// If not 0: the answer to this ping and all earlier ones.
+    #[prost(uint64, tag = "2")]
+    pub ping: u64,
 }
 /// An update of one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4569,6 +4576,9 @@ pub struct PartitionNews {
     /// retention from the same time. 0: just written, or not reported.
     #[prost(int64, tag = "7")]
     pub age_ms: i64,
+    /// Whether the leader was just elected, and an earlier leader may have reported a higher high watermark.
+    #[prost(bool, tag = "8")]
+    pub is_high_watermark_unknown: bool,
 }
 /// The trace context of a batch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2582,7 +2582,8 @@ impl TimestampType {
 pub enum Routing {
     /// Not set: the same as ROUTING_ANY_BROKER.
     Unspecified = 0,
-    /// Any broker accepts the call and forwards it to the leader. The client needs only one endpoint.
+    /// Any broker accepts the call and forwards it to the leader. The client needs only one endpoint. For a read, the
+    /// broker prefers its own replica, and then one in its rack.
     AnyBroker = 1,
     /// Only the leader serves the call. Other brokers answer NOT_LEADER. For clients that hold metadata.
     LeaderOnly = 2,
@@ -3903,6 +3904,9 @@ pub struct FetchRequest {
     /// Which broker may serve the call. Default: any.
     #[prost(enumeration = "Routing", tag = "7")]
     pub routing: i32,
+    /// With ROUTING_LEADER_ONLY: the caller's rack or zone, for the broker's count of bytes that cross racks.
+    #[prost(string, tag = "8")]
+    pub rack: ::prost::alloc::string::String,
 }
 /// The position to read in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3932,6 +3936,10 @@ pub struct FetchPartition {
     /// same name, the call fails with UNKNOWN_TOPIC. Empty: only the name is used.
     #[prost(bytes = "bytes", tag = "7")]
     pub topic_id: ::prost::bytes::Bytes,
+    /// With ROUTING_LEADER_ONLY: a follower may serve the partition too. It returns what the leader would. If it cannot,
+    /// and in place of any other error about the log, it answers NOT_LEADER.
+    #[prost(bool, tag = "8")]
+    pub accepts_follower: bool,
 }
 /// The answer to a long poll: one entry for each partition with data or an error, in any order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4060,6 +4068,9 @@ pub struct FetchStreamAssign {
     /// The partitions. At most 10,000 on one stream.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<FetchStreamPartition>,
+    /// See FetchRequest.rack. The latest value counts for the whole stream.
+    #[prost(string, tag = "2")]
+    pub rack: ::prost::alloc::string::String,
 }
 /// The start position in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4083,6 +4094,9 @@ pub struct FetchStreamPartition {
     /// See FetchPartition.topic_id.
     #[prost(bytes = "bytes", tag = "6")]
     pub topic_id: ::prost::bytes::Bytes,
+    /// See FetchPartition.accepts_follower.
+    #[prost(bool, tag = "7")]
+    pub accepts_follower: bool,
 }
 /// Partitions to stop reading.
 #[derive(Clone, PartialEq, ::prost::Message)]

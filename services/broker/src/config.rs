@@ -15,6 +15,9 @@ use thalweg_runtime::{ServerConfig, ServerTls};
 
 /// How many bytes of stored records are checked each second, unless another rate is configured.
 pub const DEFAULT_SCAN_RATE: u64 = 8 << 20;
+pub use thalweg_partition::DEFAULT_MAX_UNSYNCED_BYTES;
+/// The default of [`BrokerLimits::fetch_sessions_bytes`].
+pub const DEFAULT_FETCH_SESSIONS_BYTES: usize = 128 << 20;
 
 /// All settings of a broker.
 #[derive(Debug, Clone)]
@@ -49,6 +52,8 @@ pub struct BrokerConfig {
     /// How many bytes of stored records are checked each second. This finds damage while another replica
     /// still has the records. 0 turns the check off.
     pub scan_rate: u64,
+    /// The most bytes of all logs that are not synced. From half of it on, writers are slowed down.
+    pub max_unsynced_bytes: u64,
     /// Topics whose damaged records are given up if no replica that answers has them.
     pub drop_damaged_records: Vec<TopicName>,
     /// Intervals and timeouts.
@@ -147,6 +152,7 @@ impl BrokerConfig {
             replication: ReplicationConfig::default(),
             cleaner: CleanerConfig::default(),
             scan_rate: DEFAULT_SCAN_RATE,
+            max_unsynced_bytes: DEFAULT_MAX_UNSYNCED_BYTES,
             drop_damaged_records: Vec::new(),
             intervals: BrokerIntervals::default(),
             server: ServerConfig::default(),
@@ -255,6 +261,9 @@ pub struct BrokerLimits {
     /// connections, from the read until they are sent. Beyond it, answers carry less data or are refused with
     /// `THROTTLED`. Small answers about groups are never refused.
     pub fetch_answers_bytes: usize,
+    /// The most bytes of all fetch sessions of Kafka's clients. One caller gets a quarter. Beyond it, clients fetch
+    /// without a session.
+    pub fetch_sessions_bytes: usize,
     /// How many bytes one Fetch reads from one partition if the request does not set a limit.
     pub partition_fetch_bytes: usize,
     /// The most bytes in one message of a FetchStream.
@@ -272,6 +281,7 @@ impl Default for BrokerLimits {
             max_inflated_bytes: DEFAULT_MAX_INFLATED_BYTES,
             max_fetch_bytes: DEFAULT_MAX_FETCH_BYTES,
             fetch_answers_bytes: DEFAULT_FETCH_ANSWERS_BYTES,
+            fetch_sessions_bytes: DEFAULT_FETCH_SESSIONS_BYTES,
             partition_fetch_bytes: DEFAULT_PARTITION_FETCH_BYTES,
             max_chunk_bytes: DEFAULT_MAX_CHUNK_BYTES,
         }

@@ -88,6 +88,7 @@ impl Parts {
             bulk_reads: Arc::default(),
             drop_damaged_records: config.drop_damaged_records.clone(),
             scanned: ScanCounts::default(),
+            cross_rack: Default::default(),
             answer_grace: config.intervals.answer_grace,
             shutdown,
         });
@@ -102,6 +103,9 @@ impl Parts {
             engine: Arc::clone(&engine),
             controller,
             answers: Arc::clone(&answers),
+            session_memory: crate::read::session_memory::SessionMemory::new(
+                config.limits.fetch_sessions_bytes,
+            ),
             in_flight: ByteBudget::new(config.limits.in_flight_bytes),
             other_certificates: Default::default(),
             last_set_aside: Default::default(),
@@ -136,6 +140,7 @@ impl Parts {
             peers,
             local: Arc::clone(&local),
             writes: Arc::clone(&writes),
+            leader_reads: Default::default(),
         });
         let groups = Arc::new(Groups {
             config: Arc::clone(&config),

@@ -19,8 +19,18 @@ pub async fn connect(global: &Global) -> Result<Client, CliError> {
 
 /// Like [`connect`], but tries again for `wait` while no broker answers.
 pub async fn connect_within(global: &Global, wait: Duration) -> Result<Client, CliError> {
-    let begun = Instant::now();
+    connect_with(global, client_config(global)?, wait).await
+}
+
+/// Like [`connect`], for a client that reads from the replicas in a rack.
+pub async fn connect_in_rack(global: &Global, rack: Option<String>) -> Result<Client, CliError> {
     let mut config = client_config(global)?;
+    config.rack = rack;
+    connect_with(global, config, Duration::ZERO).await
+}
+
+async fn connect_with(global: &Global, mut config: ClientConfig, wait: Duration) -> Result<Client, CliError> {
+    let begun = Instant::now();
     config.token = global.token()?;
     if !global.has_credential()
         && let Some(token) = Logins::of_user().and_then(|logins| logins.token(&global.bootstrap, now()))

@@ -33,7 +33,7 @@ impl Client {
     /// Makes a reader without partitions. Add partitions with [`PartitionReader::assign`].
     pub async fn reader(&self, config: ReaderConfig) -> Result<PartitionReader, ClientError> {
         self.begin_use();
-        PartitionReader::new(self.clone(), config)
+        PartitionReader::new(self.clone(), config, self.config().rack.as_deref().map(Into::into))
     }
 
     /// Makes a consumer. It joins its group when it subscribes to topics.

@@ -51,6 +51,9 @@ pub struct ClientConfig {
     /// Tells the brokers who the client is, if the cluster checks access (`sasl.jaas.config`). Default
     /// `None`.
     pub token: Option<Token>,
+    /// The rack or zone of this program (`client.rack`). Readers and consumers then use an in-sync replica in it, also
+    /// if that is a follower. Default `None`: they read from the leaders.
+    pub rack: Option<String>,
 }
 
 impl ClientConfig {
@@ -66,6 +69,7 @@ impl ClientConfig {
             retry_backoff_max: Duration::from_secs(1),
             tls: None,
             token: None,
+            rack: None,
         }
     }
 }
@@ -118,4 +122,5 @@ crate::setters::setters!(ClientConfig {
     retry_backoff_max: Duration,
     some tls: Tls,
     some token: Token,
+    some text rack,
 });

@@ -4,6 +4,7 @@ use crate::proto;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use thalweg_core::follower_reads::follower_in_rack;
 use thalweg_core::topic_changes::KnownTopic;
 use thalweg_core::{BrokerId, LeaderEpoch, PartitionId, TopicId, TopicName};
 use tokio::time::Instant;
@@ -69,6 +70,8 @@ pub(crate) struct MetadataCache {
 #[derive(Default)]
 struct CacheState {
     brokers: HashMap<BrokerId, Arc<str>>,
+    /// The racks of the brokers that have one.
+    racks: HashMap<BrokerId, String>,
     /// The newest metadata version, which `brokers` comes from, and when it last arrived.
     newest: Option<(u64, Instant)>,
     topics: HashMap<TopicName, Entry>,
@@ -150,6 +153,14 @@ impl MetadataCache {
         known.brokers.get(&id).map(|endpoint| Leader { id, endpoint: Arc::clone(endpoint) })
     }
 
+    /// The endpoint of the in-sync follower in a rack. `None` if there is none, or the leader is in that rack.
+    pub(crate) fn follower_in(&self, rack: &str, topic: &str, partition: PartitionId) -> Option<Arc<str>> {
+        let known = self.lock();
+        let state = known.topics.get(topic)?.topic.partition(partition)?;
+        let is_near = |id| known.racks.get(&id).is_some_and(|other| other == rack);
+        known.brokers.get(&follower_in_rack(partition, state.leader_id, &state.isr, is_near)?).cloned()
+    }
+
     /// Whether the cache knows the topic and the topic has no such partition.
     pub(crate) fn lacks_partition(&self, topic: &str, partition: PartitionId) -> bool {
         self.lock().topics.get(topic).is_some_and(|entry| entry.topic.partition(partition).is_none())
@@ -172,6 +183,8 @@ impl MetadataCache {
         let confirmed = known.newest.filter(|(newest, _)| answer.maybe_outdated && *newest == answer.version);
         known.newest = confirmed.or_else(|| Some((answer.version, Instant::now())));
         let brokers = brokers.iter().filter(|broker| !broker.fenced && !broker.endpoint.is_empty());
+        let in_racks = brokers.clone().filter(|broker| !broker.rack.is_empty());
+        known.racks = in_racks.map(|broker| (BrokerId(broker.id), broker.rack.clone())).collect();
         let brokers =
             brokers.map(|broker| (BrokerId(broker.id), Arc::from(broker.endpoint.as_str()))).collect();
         known.brokers = brokers;

@@ -10,6 +10,7 @@ pub mod batch;
 pub mod compression;
 pub mod config;
 pub mod error;
+pub mod follower_reads;
 pub mod group;
 pub mod ids;
 pub mod metadata;

@@ -6,22 +6,21 @@ use crate::names::{name_of, unless_set_aside};
 use crate::session::Call;
 use bytes::{BufMut, Bytes};
 use kafka_wire::FetchRequest;
-use kafka_wire::fetch_request::FetchTopic;
-use kafka_wire_core::Encoder;
+use kafka_wire_core::{Encoder, StrBytes, Uuid};
 use std::time::Duration;
-use thalweg_core::stored_read::{StoredFetch, StoredPartition, WantedPartition, WantedTopic};
-use thalweg_core::{Offset, ProducerId, TopicId};
+use thalweg_core::access::Operation;
+use thalweg_core::stored_read::{PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition};
+use thalweg_core::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
+use thalweg_proto::{ApiError, Detail};
 
 /// The value of `isolation_level` for `read_committed`.
 pub(crate) const READ_COMMITTED: i8 = 1;
 
 /// From this version on, requests and responses name topics by their ids.
 const BY_ID: i16 = 13;
-/// The epochs of a session with which a request names all its partitions: the first one, and none.
-const FULL_REQUEST: [i32; 2] = [0, -1];
 
-/// What was read from a partition, or the error code.
-type Fetched = Result<StoredPartition, i16>;
+/// A partition, its error code, and what was read from it.
+type Fetched = (PartitionName, i16, StoredPartition);
 
 /// A time in milliseconds from a request. A negative one counts as zero.
 pub(crate) fn millis(value: i32) -> Duration {
@@ -33,56 +32,94 @@ pub(crate) fn known_epoch(epoch: i32) -> Option<i32> {
     Some(epoch).filter(|epoch| *epoch >= 0)
 }
 
-pub(crate) async fn fetch(call: &Call, mut request: FetchRequest) -> Result<Response, ProtocolError> {
-    // Every answer has the session id 0, which tells the client that it has no session.
-    if !FULL_REQUEST.contains(&request.session_epoch) {
-        return encode(&call.header, 0, codes::FETCH_SESSION_ID_NOT_FOUND, &[], Vec::new());
-    }
+pub(crate) async fn fetch(call: &Call, request: FetchRequest) -> Result<Response, ProtocolError> {
     let (operations, by_id) = (&*call.operations, call.header.version >= BY_ID);
-    for topic in request.topics.iter_mut().filter(|_| by_id) {
-        topic.topic = name_of(operations, topic.topic_id).await;
-    }
-    let is_named = |topic: &FetchTopic| !(by_id && topic.topic.is_empty());
+    let session = match call.fetches.step(request.session_id, request.session_epoch, by_id) {
+        Ok(step) => step,
+        Err(code) => return encode(&call.header, 0, code, 0, Vec::new()),
+    };
+    let key = |name: &StrBytes, id: Uuid| match by_id {
+        true => TopicKey::Id(TopicId(id.to_bytes())),
+        false => TopicKey::Name(name.as_str().into()),
+    };
     let bytes = |value: i32| usize::try_from(value).unwrap_or(0);
-    let wanted = request.topics.iter().filter(|topic| is_named(topic)).map(|topic| WantedTopic {
-        name: topic.topic.to_string(),
-        id: by_id.then(|| TopicId(topic.topic_id.to_bytes())),
-        partitions: Vec::from_iter(topic.partitions.iter().map(|wanted| WantedPartition {
-            partition: wanted.partition,
-            offset: Offset(wanted.fetch_offset),
-            leader_epoch: known_epoch(wanted.current_leader_epoch),
-            max_bytes: bytes(wanted.partition_max_bytes),
-        })),
-    });
+    let (mut partitions, mut forgotten) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let key = key(&topic.topic, topic.topic_id);
+        partitions.extend(topic.partitions.iter().map(|one| {
+            let (offset, max_bytes) = (Offset(one.fetch_offset), bytes(one.partition_max_bytes));
+            let wanted =
+                WantedPartition { offset, leader_epoch: known_epoch(one.current_leader_epoch), max_bytes };
+            ((key.clone(), one.partition), wanted)
+        }));
+    }
+    for topic in request.forgotten_topics_data.iter().filter(|_| request.session_epoch > 0) {
+        let key = key(&topic.topic, topic.topic_id);
+        forgotten.extend(topic.partitions.iter().map(|index| (key.clone(), *index)));
+    }
+    let has_rack = !request.rack_id.is_empty();
     let read = operations.fetch_stored(StoredFetch {
-        topics: wanted.collect(),
+        session,
+        partitions,
+        forgotten,
+        rack: has_rack.then(|| request.rack_id.to_string()),
         committed_only: request.isolation_level == READ_COMMITTED,
         min_bytes: bytes(request.min_bytes),
         max_bytes: bytes(request.max_bytes),
         max_wait: millis(request.max_wait_ms),
     });
-    let mut read = read.await.into_iter();
-    let mut results = Vec::with_capacity(read.len());
-    for topic in &request.topics {
-        for _ in &topic.partitions {
-            results.push(match is_named(topic).then(|| read.next()).flatten() {
-                Some(Ok(stored)) => Ok(stored),
-                Some(Err(error)) => {
-                    Err(unless_set_aside(operations, &topic.topic, codes::of_read(&error)).await)
-                }
-                None => Err(codes::UNKNOWN_TOPIC_ID),
-            });
-        }
+    let answer = read.await;
+    let has_session = answer.as_ref().is_some_and(|answer| answer.has_session);
+    let session_id = call.fetches.stepped(session, has_session, by_id, || operations.random());
+    let Some(answer) = answer else {
+        return encode(&call.header, 0, codes::FETCH_SESSION_ID_NOT_FOUND, 0, Vec::new());
+    };
+    let mut results = Vec::with_capacity(answer.partitions.len());
+    for (name, result) in answer.partitions {
+        let (code, stored) = match result {
+            Ok(stored) => (codes::NONE, stored),
+            Err(error) => {
+                // After this error, franz-go leaves a follower only if it is told where to go.
+                let preferred_replica = leader_in(&error).filter(|_| has_rack);
+                (
+                    code_of(call, &name.0, &error).await,
+                    StoredPartition { preferred_replica, ..StoredPartition::unknown() },
+                )
+            }
+        };
+        results.push((name, code, stored));
     }
-    encode(&call.header, operations.throttle_time_ms(), codes::NONE, &request.topics, results)
+    encode(&call.header, operations.throttle_time_ms(), codes::NONE, session_id, results)
 }
 
-/// Encodes a response. It names every partition of the request, or the Java client discards it.
+fn leader_in(error: &ApiError) -> Option<BrokerId> {
+    if let Some(Detail::NotLeader { leader, .. }) = &error.detail { Some(*leader) } else { None }
+}
+
+/// The code for a partition of this topic that cannot be read.
+async fn code_of(call: &Call, topic: &TopicKey, error: &ApiError) -> i16 {
+    let (operations, code) = (&*call.operations, codes::of_read(error));
+    match topic {
+        TopicKey::Name(name) => unless_set_aside(operations, name, code).await,
+        TopicKey::Id(id) if error.code == ErrorCode::UnknownTopic => {
+            match name_of(operations, Uuid::from_bytes(id.0)).await {
+                name if name.is_empty() => codes::UNKNOWN_TOPIC_ID,
+                name if call.check_topic(Operation::Read, &name).is_err() => {
+                    codes::TOPIC_AUTHORIZATION_FAILED
+                }
+                name => unless_set_aside(operations, &name, code).await,
+            }
+        }
+        TopicKey::Id(_) => code,
+    }
+}
+
+/// Encodes a response. Partitions of one topic that follow each other share its entry.
 fn encode(
     header: &Header,
     throttle_time_ms: i32,
     error_code: i16,
-    topics: &[FetchTopic],
+    session_id: i32,
     results: Vec<Fetched>,
 ) -> Result<Response, ProtocolError> {
     let mut out =
@@ -90,23 +127,22 @@ fn encode(
     out.to.open.put_i32(throttle_time_ms);
     if header.version >= 7 {
         out.to.open.put_i16(error_code);
-        // The session id.
-        out.to.open.put_i32(0);
+        out.to.open.put_i32(session_id);
     }
+    let topics = results.chunk_by(|(left, ..), (right, ..)| left.0 == right.0);
+    let topics = Vec::from_iter(topics.map(|partitions| (partitions[0].0.0.clone(), partitions.len())));
     let mut results = results.into_iter();
     out.put_len(Some(topics.len()))?;
-    for topic in topics {
+    for (topic, count) in topics {
         let mut encoder = Encoder::new(&mut out.to.open);
-        if header.version >= BY_ID {
-            encoder.write_uuid(topic.topic_id)
-        } else if out.is_flexible {
-            encoder.write_compact_string(&topic.topic)
-        } else {
-            encoder.write_string(&topic.topic)
+        match topic {
+            TopicKey::Id(id) => encoder.write_uuid(Uuid::from_bytes(id.0)),
+            TopicKey::Name(name) if out.is_flexible => encoder.write_compact_string(&StrBytes::from(&*name)),
+            TopicKey::Name(name) => encoder.write_string(&StrBytes::from(&*name)),
         }?;
-        out.put_len(Some(topic.partitions.len()))?;
-        for (wanted, result) in topic.partitions.iter().zip(&mut results) {
-            out.put_partition(wanted.partition, result)?;
+        out.put_len(Some(count))?;
+        for ((_, index), code, stored) in results.by_ref().take(count) {
+            out.put_partition(index, code, stored)?;
         }
         out.end_struct();
     }
@@ -137,9 +173,12 @@ impl Writer {
         }
     }
 
-    fn put_partition(&mut self, index: i32, result: Fetched) -> Result<(), ProtocolError> {
-        let code = result.as_ref().map_or_else(|code| *code, |_| codes::NONE);
-        let mut stored = result.unwrap_or_else(|_| StoredPartition::unknown());
+    fn put_partition(
+        &mut self,
+        index: i32,
+        code: i16,
+        mut stored: StoredPartition,
+    ) -> Result<(), ProtocolError> {
         if matches!(
             code,
             codes::UNKNOWN_TOPIC_OR_PARTITION | codes::UNKNOWN_TOPIC_ID | codes::TOPIC_AUTHORIZATION_FAILED
@@ -156,8 +195,7 @@ impl Writer {
         }
         self.put_aborted(stored.aborted.as_deref())?;
         if self.version >= 11 {
-            // No other replica is preferred.
-            self.to.open.put_i32(-1);
+            self.to.open.put_i32(stored.preferred_replica.unwrap_or(BrokerId::NONE).get());
         }
         self.put_len(Some(stored.batches.iter().map(Bytes::len).sum()))?;
         stored.batches.into_iter().for_each(|batches| self.to.put_shared(batches));
@@ -180,9 +218,7 @@ impl Writer {
 mod tests {
     use super::*;
     use kafka_wire::FetchResponse;
-    use kafka_wire::fetch_request::FetchPartition;
     use kafka_wire::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
-    use kafka_wire_core::Uuid;
     use thalweg_core::stored_read::Ends;
 
     #[test]
@@ -190,6 +226,7 @@ mod tests {
         let (small, large) = (Bytes::from(vec![1; 10]), Bytes::from(vec![2; 5_000]));
         let stored = StoredPartition {
             batches: [large.clone(), large.clone(), small.clone()].to_vec(),
+            preferred_replica: Some(BrokerId(2)),
             aborted: Some(vec![(ProducerId(7), Offset(3))]),
             ends: Ends {
                 high_watermark: Offset(30),
@@ -197,15 +234,14 @@ mod tests {
                 log_start_offset: Offset(1),
             },
         };
-        let partitions = [4, 5].map(|partition| message!(FetchPartition { partition })).to_vec();
         let topic_id = Uuid::from_bytes([7; 16]);
-        let topics = [message!(FetchTopic { topic: "t".into(), topic_id, partitions })];
         let partitions = vec![
             message!(PartitionData {
                 partition_index: 4,
                 high_watermark: 30,
                 last_stable_offset: 20,
                 log_start_offset: 1,
+                preferred_read_replica: 2,
                 aborted_transactions: Some(vec![message!(AbortedTransaction {
                     producer_id: 7,
                     first_offset: 3
@@ -221,12 +257,23 @@ mod tests {
             }),
         ];
         let responses = vec![message!(FetchableTopicResponse { topic: "t".into(), topic_id, partitions })];
-        let expected = message!(FetchResponse { throttle_time_ms: 7, responses });
+        let mut expected = message!(FetchResponse { throttle_time_ms: 7, responses });
         for version in 4..=18 {
             let frame = [0, 0, 0, 11, 0, 1, 0, version, 0, 0, 0, 9, 0, 0, 0];
             let (header, _) = Header::decode(Bytes::copy_from_slice(&frame)).unwrap();
-            let results = vec![Ok(stored.clone()), Err(codes::NOT_LEADER_OR_FOLLOWER)];
-            let pieces = encode(&header, 7, codes::NONE, &topics, results).unwrap();
+            let topic = if header.version >= BY_ID {
+                TopicKey::Id(TopicId([7; 16]))
+            } else {
+                TopicKey::Name("t".into())
+            };
+            let results = vec![
+                ((topic.clone(), 4), codes::NONE, stored.clone()),
+                ((topic, 5), codes::NOT_LEADER_OR_FOLLOWER, StoredPartition::unknown()),
+            ];
+            // The library refuses a value that the version does not have.
+            expected.session_id = if version >= 7 { 9 } else { 0 };
+            expected.responses[0].partitions[0].preferred_read_replica = if version >= 11 { 2 } else { -1 };
+            let pieces = encode(&header, 7, codes::NONE, 9, results).unwrap();
             assert_eq!(pieces.concat(), header.respond(&expected).unwrap().concat(), "version {version}");
             assert_eq!(pieces[1].as_ptr(), large.as_ptr(), "the records are not copied");
         }

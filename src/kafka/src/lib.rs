@@ -24,6 +24,7 @@ mod apis;
 mod cluster;
 mod codes;
 mod fetch;
+mod fetch_session;
 mod frame;
 mod groups;
 mod names;

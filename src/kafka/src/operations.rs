@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::stored_read::{StoredFetch, StoredPartition};
+use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicName, TopicPartition};
@@ -144,8 +144,8 @@ pub trait Operations: Send + Sync {
     /// Describes the controllers' Raft group.
     fn describe_quorum(&self) -> Outcome<'_, Quorum>;
 
-    /// Reads batches as they are stored. The results are in the order of the request.
-    fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>>;
+    /// Reads batches as they are stored. `None` if the read continues a session that the broker has dropped.
+    fn fetch_stored(&self, request: StoredFetch) -> BoxFuture<'_, Option<StoredAnswer<ApiError>>>;
 
     /// The newest leader epoch of a partition that is not above `epoch`, and the offset at which it ends.
     /// `current` is the epoch in which the caller believes the broker to lead.

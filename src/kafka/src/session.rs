@@ -1,6 +1,7 @@
 //! [`Session`]: the requests of one connection.
 
 use crate::apis::{self, API_VERSIONS, Answering, Kind, MAX_GREETING_BYTES, SASL_HANDSHAKE};
+use crate::fetch_session::FetchSession;
 use crate::frame::{Header, LEN_BYTES, ProtocolError, Response, frame_head};
 use crate::groups::LastMember;
 use crate::operations::Operations;
@@ -32,6 +33,7 @@ pub struct Session {
     sasl: Sasl,
     refused: RefusedPartitions,
     member: Arc<LastMember>,
+    fetches: Arc<FetchSession>,
 }
 
 /// What the first bytes of a request tell.
@@ -72,6 +74,7 @@ pub(crate) struct Call {
     pub(crate) operations: Arc<dyn Operations>,
     pub(crate) settings: Arc<Settings>,
     pub(crate) member: Arc<LastMember>,
+    pub(crate) fetches: Arc<FetchSession>,
 }
 
 impl Call {
@@ -89,6 +92,7 @@ impl Session {
             sasl: Sasl::default(),
             refused: RefusedPartitions::default(),
             member: Arc::default(),
+            fetches: Arc::default(),
         }
     }
 
@@ -160,6 +164,6 @@ impl Session {
             return produce::produce(header, body, operations, &mut self.refused).await;
         }
         let (settings, member) = (Arc::clone(&self.settings), Arc::clone(&self.member));
-        apis::serve(Call { header, operations, settings, member }, body)
+        apis::serve(Call { header, operations, settings, member, fetches: Arc::clone(&self.fetches) }, body)
     }
 }

@@ -7,6 +7,7 @@ use crate::problems::Problems;
 use crate::repair::ScanCounts;
 use crate::replicas::{HandOverRequests, IsrChecks, Lookup, Partition, ReplicaManager};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_core::metadata::MetadataImage;
@@ -42,11 +43,37 @@ pub struct Engine {
     pub scanned: ScanCounts,
     /// After a shutdown begins, writes that are already appended may still be acknowledged for this long.
     pub answer_grace: Duration,
+    /// The bytes that have gone to other racks.
+    pub cross_rack: CrossRackBytes,
     /// Stops the engine.
     pub shutdown: Shutdown,
 }
 
+/// Bytes of records that a broker has sent to other racks, by the reason.
+#[derive(Debug, Default)]
+pub struct CrossRackBytes {
+    /// To consumers, and to brokers that forward their reads.
+    pub read: AtomicU64,
+    /// To followers.
+    pub replication: AtomicU64,
+    /// To leaders, for producers that have called this broker.
+    pub forwarded_writes: AtomicU64,
+}
+
 impl Engine {
+    /// This broker's replica of a partition, if it may serve readers as a follower.
+    pub fn served_as_follower(&self, topic: &str, partition: i32) -> Option<Arc<Partition>> {
+        let Lookup::Found(replica) = self.replicas.find(topic, PartitionId(partition)) else { return None };
+        (self.is_current(&replica) && replica.serving_as_follower().is_some()).then_some(replica)
+    }
+
+    /// Whether this broker and another one are known to be in different racks.
+    pub fn is_in_other_rack(&self, other: BrokerId) -> bool {
+        let image = self.metadata.image();
+        let rack = |id| image.broker(id).and_then(|broker| broker.rack.as_deref());
+        rack(self.me).zip(rack(other)).is_some_and(|(own, other)| own != other)
+    }
+
     /// Finds a partition that this broker leads.
     ///
     /// Errors: `UNKNOWN_TOPIC`, `UNKNOWN_PARTITION`, `NOT_LEADER` with the leader, `LEADER_NOT_AVAILABLE`,

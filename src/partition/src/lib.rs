@@ -29,10 +29,11 @@ pub mod topic_settings;
 pub mod trace;
 pub mod transaction;
 pub mod upkeep;
+mod write_pace;
 
 pub use engine::Engine;
 /// The types of logs and disks that stand in this crate's signatures.
 pub use thalweg_log::{
-    CommitMode, DirState, LogManager, LogManagerConfig, LogMode, OpenError, ReadBound, SetAside,
-    StorageError, storage,
+    CommitMode, DEFAULT_MAX_UNSYNCED_BYTES, DirState, LogManager, LogManagerConfig, LogMode, OpenError,
+    ReadBound, SetAside, StorageError, storage,
 };

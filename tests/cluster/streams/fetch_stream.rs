@@ -40,7 +40,8 @@ impl Stream {
     pub async fn assign(&self, topic: &str, partition: i32, offset: i64, tag: u64) {
         let topic = topic.into();
         let partition = FetchStreamPartition { topic, partition, offset, tag, ..Default::default() };
-        self.send(Command::Assign(FetchStreamAssign { partitions: vec![partition] })).await;
+        self.send(Command::Assign(FetchStreamAssign { partitions: vec![partition], ..Default::default() }))
+            .await;
     }
 
     pub async fn credit(&self, bytes: u64, records: Option<u64>) {

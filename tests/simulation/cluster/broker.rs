@@ -2,6 +2,7 @@
 
 use crate::credentials::ADMIN_TOKEN;
 use crate::net;
+use crate::workload::rack;
 use crate::{determinism, net::ADDRESS};
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -152,6 +153,11 @@ impl BrokerNode {
             ignores_other_brokers: false,
             admin_token: (self.access != AccessMode::Off).then(|| SecretHash::of(ADMIN_TOKEN)),
         };
+        config.rack = Some(rack(self.id.unsigned_abs().into()));
+        // The writers of one broker in three must sometimes wait for its disk.
+        if self.id % 3 == 0 {
+            config.max_unsynced_bytes = 32 << 10;
+        }
         // Messages take much longer than in a real network.
         config.intervals.marker_delay = Duration::from_millis(400);
         config.advertise = Some(format!("{}:{PUBLIC_PORT}", self.name));

@@ -28,6 +28,11 @@ use std::time::Duration;
 use thalweg_client::{Client, ClientConfig, Token};
 use tokio::time::sleep;
 
+/// The rack of the broker with this id. A client takes a random number.
+pub fn rack(number: u64) -> String {
+    format!("rack-{}", number % 3)
+}
+
 /// Connects to the cluster. Retries until this succeeds.
 async fn connect(bootstrap: &[String]) -> Client {
     connect_for(bootstrap, Duration::from_secs(300)).await
@@ -35,8 +40,14 @@ async fn connect(bootstrap: &[String]) -> Client {
 
 /// The same with a maximum age for cached metadata.
 async fn connect_for(bootstrap: &[String], metadata_max_age: Duration) -> Client {
+    connect_in(bootstrap, metadata_max_age, None).await
+}
+
+/// The same for a client that reads from the replicas in a rack.
+async fn connect_in(bootstrap: &[String], metadata_max_age: Duration, rack: Option<String>) -> Client {
     loop {
         let mut config = ClientConfig::new(bootstrap.iter().cloned());
+        config.rack.clone_from(&rack);
         config.metadata_max_age = metadata_max_age;
         config.request_timeout = Duration::from_secs(10);
         config.token = Some(Token::new(ADMIN_TOKEN).expect("the token is valid"));

@@ -1,6 +1,7 @@
-//! Readers start at a random position, read for some time, and start again elsewhere.
+//! Readers start at a random position, read for some time, and start again elsewhere. Most of them are in a rack, and
+//! read from its followers.
 
-use super::{connect, decode};
+use super::{connect, connect_in, decode, rack};
 use crate::checker::{Partition, Poll, Process, Watermark};
 use crate::run_state::{Phase, RunState, TRANSACTION_TOPICS, number, partitions, partitions_of};
 use std::rc::Rc;
@@ -50,9 +51,10 @@ impl View {
 pub async fn read(run_state: Rc<RunState>, bootstrap: Vec<String>, view: View) {
     let mut dice = run_state.dice();
     run_state.reached(Phase::Faults).await;
-    let client = connect(&bootstrap).await;
     let mut session = 0;
     while run_state.phase() < Phase::Finish {
+        let rack = dice.chance(75).then(|| rack(dice.next()));
+        let client = connect_in(&bootstrap, Duration::from_secs(300), rack).await;
         let process = run_state.process();
         let config = ReaderConfig { isolation: view.isolation(), ..ReaderConfig::default() };
         let Ok(mut reader) = client.reader(config).await else { return };

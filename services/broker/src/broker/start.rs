@@ -361,6 +361,7 @@ async fn open_logs(
 ) -> Result<(Arc<LogManager>, PreviousMetadata), StartError> {
     let manager_config = LogManagerConfig {
         commit_mode,
+        max_unsynced_bytes: config.max_unsynced_bytes,
         ..LogManagerConfig::new(config.data_dirs.clone(), cluster_id, config.node_id)
     };
     let now = clock.steady();

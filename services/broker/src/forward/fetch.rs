@@ -6,8 +6,10 @@
 //! other requests are dropped. Dropping them is safe, because a fetch changes nothing.
 //!
 //! If a leader changes during a forwarded call that has no data yet, this broker retries with new metadata.
+//!
+//! A nearer follower takes the place of a leader. If it refuses, the call is repeated with the leaders.
 
-use super::route::{Route, route_by_id};
+use super::route::{Nearest, Route, follower_refused, nearest, route_by_id};
 use crate::byte_budget::Charge;
 use crate::forward::Forwarder;
 use crate::peers::LeaderRetry;
@@ -16,7 +18,7 @@ use crate::read;
 use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_PARTITIONS, MAX_WAIT_MS};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -40,6 +42,10 @@ pub async fn fetch(
     mut request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
+    if request.routing() != v1::Routing::LeaderOnly {
+        request.rack.clear();
+        request.partitions.iter_mut().for_each(|wanted| wanted.accepts_follower = false);
+    }
     if is_local(forwarder, &request) {
         if request.routing() == v1::Routing::LeaderOnly {
             return read::fetch::fetch(&forwarder.local, request, deadline).await;
@@ -64,10 +70,16 @@ pub async fn fetch(
     let wait_until = capped(Instant::now() + max_wait);
     let mut retry = LeaderRetry::new(&forwarder.engine, capped(wait_until.max(Instant::now() + LEADER_WAIT)));
     let is_single = request.partitions.len() == 1;
+    let mut uses_followers = true;
     loop {
         retry.begin_attempt();
-        let mut round = Round::new(forwarder, &request, wait_until, capped(wait_until + ANSWER_MARGIN));
+        let answer_until = capped(wait_until.max(Instant::now()) + ANSWER_MARGIN);
+        let mut round = Round::new(forwarder, &request, uses_followers, wait_until, answer_until);
         round.run().await;
+        if round.has_follower_refused() {
+            uses_followers = false;
+            continue;
+        }
         if round.bytes == 0 && round.has_temporary_error && retry.wait(&forwarder.engine).await {
             continue;
         }
@@ -105,6 +117,7 @@ impl<'a> Round<'a> {
     fn new(
         forwarder: &'a Forwarder,
         request: &'a v1::FetchRequest,
+        uses_followers: bool,
         wait_until: Instant,
         answer_until: Instant,
     ) -> Self {
@@ -123,13 +136,41 @@ impl<'a> Round<'a> {
             match route_by_id(forwarder, &wanted.topic, &wanted.topic_id, wanted.partition) {
                 Route::Local => round.by_leader.entry(None).or_default().push(wanted.clone()),
                 Route::Remote(leader) => {
-                    round.by_leader.entry(Some(leader)).or_default().push(wanted.clone());
+                    let (at, accepts_follower) = match nearest(forwarder, &wanted.topic, wanted.partition) {
+                        Nearest::Follower(follower) if uses_followers => (follower, true),
+                        _ => (leader, false),
+                    };
+                    let at = Some(at).filter(|at| *at != forwarder.config.node_id);
+                    round
+                        .by_leader
+                        .entry(at)
+                        .or_default()
+                        .push(v1::FetchPartition { accepts_follower, ..wanted.clone() });
                 }
                 Route::NoLeader(error) => round.add_failure(wanted, Failure::NotDone(error)),
                 Route::Invalid(error) => round.add_failure(wanted, Failure::Rejected(error)),
             }
         }
         round
+    }
+
+    /// Whether a partition has failed at a follower. It is then read at its leader for a while.
+    fn has_follower_refused(&self) -> bool {
+        if self.errors.is_empty() {
+            return false;
+        }
+        let at_followers = self.by_leader.values().flatten().filter(|wanted| wanted.accepts_follower);
+        let at_followers: HashSet<_> = at_followers.map(|wanted| (&wanted.topic, wanted.partition)).collect();
+        let mut has_refused = false;
+        for (topic, partition, error) in &self.errors {
+            // These errors are about the request or the load, and not about the replica.
+            let is_general = matches!(error.code, ErrorCode::InvalidRequest | ErrorCode::Throttled);
+            if !is_general && at_followers.contains(&(topic, *partition)) {
+                follower_refused(self.forwarder, topic, *partition);
+                has_refused = true;
+            }
+        }
+        has_refused
     }
 
     async fn run(&mut self) {
@@ -182,6 +223,7 @@ impl<'a> Round<'a> {
             min_bytes: self.request.min_bytes,
             isolation_level: self.request.isolation_level,
             format: self.request.format,
+            rack: self.forwarder.config.rack.clone().unwrap_or_default(),
         }
     }
 

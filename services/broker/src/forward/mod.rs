@@ -6,6 +6,8 @@
 //!                          └─ another broker leads ─► the leader's internal port ─► produce / read there
 //! ```
 //!
+//! A read goes to this broker's own replica, or else to one in its rack, if that is in sync.
+//!
 //! A call that arrives on an internal port is never forwarded. So a call is forwarded at most once, even if
 //! the metadata is wrong.
 //!

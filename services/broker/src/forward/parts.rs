@@ -5,7 +5,8 @@ use crate::config::BrokerConfig;
 use crate::local::Local;
 use crate::peers::Peers;
 use crate::produce::Writes;
-use std::sync::Arc;
+use crate::read::nearby::LeaderReads;
+use std::sync::{Arc, Mutex};
 use thalweg_partition::Engine;
 
 /// What calls need that go to the leaders of their partitions.
@@ -24,4 +25,6 @@ pub struct Forwarder {
     pub local: Arc<Local>,
     /// The writes to partitions that this broker leads.
     pub writes: Arc<Writes>,
+    /// The partitions whose nearest follower has refused a read a moment ago.
+    pub leader_reads: Mutex<LeaderReads>,
 }

@@ -13,6 +13,7 @@ use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{unary, weight};
 use futures_util::{StreamExt, stream};
+use std::sync::atomic::Ordering;
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
@@ -132,6 +133,13 @@ pub async fn send(
             }
             Route::Remote(leader) => {
                 request.timeout_ms = remaining_ms(until);
+                if forwarder.engine.is_in_other_rack(leader) {
+                    forwarder
+                        .engine
+                        .cross_rack
+                        .forwarded_writes
+                        .fetch_add(weight(&request) as u64, Ordering::Relaxed);
+                }
                 forwarder
                     .peers
                     .call(leader, until, request.clone(), |channel, request| async move {

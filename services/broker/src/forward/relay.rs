@@ -11,12 +11,14 @@
 //! previous one. Each assignment has a number of its own on these streams. So the relay can distinguish the
 //! messages of an old leader from those of the new one.
 //!
+//! A nearer follower takes the place of a leader. The client notices nothing when a partition moves between them.
+//!
 //! An offset belongs to one topic. If an assignment names the topic by its id, the assignment ends when that
 //! topic is deleted. Otherwise the assignment follows the topic's name: if the topic is deleted and created
 //! again, reading continues at the beginning of the new topic.
 
 use super::leader_stream::{Event, LeaderStream};
-use super::route::{Route, route};
+use super::route::{Nearest, Route, follower_refused, nearest, route};
 use super::skip_notices::skipped_records;
 use crate::forward::Forwarder;
 use crate::peers::LeaderRetry;
@@ -39,7 +41,8 @@ use tokio::time::Instant;
 
 /// A stream has no deadline. The relay looks for leaders as long as the stream is open.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
-/// How long to wait for a replaced leader to report the change itself.
+/// How long to wait for a replaced leader to report the change itself. Also how often to look whether a nearer
+/// follower serves again.
 const REPLACED_LEADER_GRACE: Duration = Duration::from_secs(1);
 
 /// How long to wait for a deleted topic to be created again.
@@ -90,6 +93,8 @@ struct Assigned {
     // The leader epoch of the last records that were read.
     epoch: Option<i32>,
     at: Option<BrokerId>,
+    // Whether `at` was chosen as a follower.
+    is_at_follower: bool,
     // The topic that the offsets belong to. `None` before the first lookup.
     topic: Option<TopicId>,
     // The assignment ends when this topic is deleted.
@@ -117,6 +122,7 @@ impl Assigned {
             next: wanted.offset,
             epoch: wanted.last_leader_epoch,
             at: None,
+            is_at_follower: false,
             topic: wanted.topic_id.as_ref().try_into().ok().map(TopicId),
             is_bound_to_topic: !wanted.topic_id.is_empty(),
             has_read: false,
@@ -409,10 +415,16 @@ impl Relay {
     /// Takes a partition from its leader, so that the relay looks for a new one. Messages of the old leader
     /// that the client has not taken are dropped.
     fn release(&mut self, key: Key) {
-        if self.start.report_failures {
+        if self.assigned.get(&key).is_some_and(|assigned| assigned.is_at_follower) {
+            follower_refused(&self.forwarder, &key.0, key.1);
+        } else if self.start.report_failures {
             let message = "the partition's leader has changed, or cannot be reached";
             return self.reject(key, &ApiError::new(ErrorCode::LeaderNotAvailable, message));
         }
+        self.look_up_again(key);
+    }
+
+    fn look_up_again(&mut self, key: Key) {
         let number = self.new_number();
         if let Some(assigned) = self.assigned.get_mut(&key) {
             self.by_number.remove(&assigned.number);
@@ -425,27 +437,39 @@ impl Relay {
 
     /// Takes partitions from brokers that are not their leaders any more but have not said so. A broker
     /// without a connection to the controllers does not know that it was replaced, and would stay silent for
-    /// ever.
+    /// ever. Also moves partitions to and from followers.
     fn leave_replaced_leaders(&mut self) {
-        let mut left: Vec<Key> = {
-            let image = self.forwarder.engine.metadata.image();
-            let is_replaced = |(topic, partition): &Key, assigned: &Assigned| {
-                let Some((at, found)) = assigned.at.zip(image.topic(topic)) else { return false };
-                let leader = found.partition(PartitionId(*partition)).map(|partition| partition.leader);
-                assigned.topic != Some(found.id)
-                    || leader.is_some_and(|leader| leader != at && leader != BrokerId::NONE)
+        // Each with whether it has only a better place.
+        let mut left: Vec<(Key, bool)> = Vec::new();
+        let image = self.forwarder.engine.metadata.snapshot();
+        for (key, assigned) in &self.assigned {
+            let Some((at, found)) = assigned.at.zip(image.topic(&key.0)) else { continue };
+            let leader = found.partition(PartitionId(key.1)).map(|partition| partition.leader);
+            let is_replaced = assigned.topic != Some(found.id)
+                || (!assigned.is_at_follower
+                    && leader.is_some_and(|leader| leader != at && leader != BrokerId::NONE));
+            let has_better_place = match nearest(&self.forwarder, &key.0, key.1) {
+                Nearest::Follower(follower) => follower != at,
+                Nearest::Leader => assigned.is_at_follower,
+                Nearest::LeaderForNow => {
+                    self.check_leaders_at = Some(Instant::now() + REPLACED_LEADER_GRACE);
+                    false
+                }
             };
-            let assigned = self.assigned.iter().filter(|(key, assigned)| is_replaced(key, assigned));
-            assigned.map(|(key, _)| key.clone()).collect()
-        };
+            if is_replaced || has_better_place {
+                left.push((key.clone(), !is_replaced));
+            }
+        }
         if left.is_empty() {
             return;
         }
         // Sort, so that the order does not depend on the hash map.
         left.sort_unstable();
-        tracing::debug!(partitions = left.len(), "partitions leave brokers that no longer lead them");
-        self.unassign_at_leaders(&left);
-        left.into_iter().for_each(|key| self.release(key));
+        tracing::debug!(partitions = left.len(), "partitions move to other brokers");
+        self.unassign_at_leaders(left.iter().map(|(key, _)| key));
+        for (key, has_better_place) in left {
+            if has_better_place { self.look_up_again(key) } else { self.release(key) }
+        }
         self.assign_to_leaders();
     }
 
@@ -493,7 +517,15 @@ impl Relay {
                     continue;
                 }
             };
-            by_leader.entry(leader).or_default().push(v1::FetchStreamPartition {
+            let place = nearest(&self.forwarder, &key.0, key.1);
+            if place == Nearest::LeaderForNow {
+                self.check_leaders_at.get_or_insert(Instant::now() + REPLACED_LEADER_GRACE);
+            }
+            let (at, accepts_follower) =
+                if let Nearest::Follower(at) = place { (at, true) } else { (leader, false) };
+            assigned.is_at_follower = accepts_follower;
+            by_leader.entry(at).or_default().push(v1::FetchStreamPartition {
+                accepts_follower,
                 topic: key.0,
                 partition: key.1,
                 offset: assigned.next,
@@ -528,7 +560,8 @@ impl Relay {
             }
         }
         if let Some(leader_stream) = self.leader_streams.get_mut(&leader) {
-            leader_stream.send(Command::Assign(v1::FetchStreamAssign { partitions }));
+            let rack = self.forwarder.config.rack.clone().unwrap_or_default();
+            leader_stream.send(Command::Assign(v1::FetchStreamAssign { partitions, rack }));
         }
         self.grant_all();
     }

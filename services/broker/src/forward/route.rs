@@ -1,6 +1,8 @@
-//! Finds the broker that leads a partition, according to this broker's metadata.
+//! Finds the broker that leads a partition, or a nearer follower for a read, according to this broker's metadata.
 
 use crate::forward::Forwarder;
+use crate::read::nearby::follower_in;
+use std::sync::PoisonError;
 use thalweg_core::topic_changes::KnownTopic;
 use thalweg_core::{BrokerId, ErrorCode, PartitionId};
 use thalweg_partition::errors::another_topic;
@@ -72,4 +74,54 @@ pub fn leads_all(forwarder: &Forwarder, topic: &str) -> bool {
             Lookup::Found(replica) if replica.leading().is_some() && forwarder.engine.is_current(&replica)
         )
     })
+}
+
+/// Where this broker reads a partition for a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Nearest {
+    /// At the leader.
+    Leader,
+    /// At this follower, which may be this broker.
+    Follower(BrokerId),
+    /// At the leader, because the nearer follower does not serve at the moment.
+    LeaderForNow,
+}
+
+/// Finds the replica at which a read costs least: this broker's, then one in its rack, then the leader's.
+pub fn nearest(forwarder: &Forwarder, topic: &str, partition: i32) -> Nearest {
+    let (image, me, index) =
+        (forwarder.engine.metadata.image(), forwarder.config.node_id, PartitionId(partition));
+    let found = image.topic(topic).and_then(|topic| Some((topic.id, topic.partition(index)?)));
+    let Some((id, state)) = found.filter(|(_, state)| ![me, BrokerId::NONE].contains(&state.leader)) else {
+        return Nearest::Leader;
+    };
+    let (follower, serves) = match &forwarder.config.rack {
+        _ if state.isr.contains(&me) => {
+            (Some(me), forwarder.engine.served_as_follower(topic, partition).is_some())
+        }
+        Some(rack) => (follower_in(rack, &image, index, state), true),
+        None => (None, false),
+    };
+    let has_refused =
+        || forwarder.leader_reads.lock().unwrap_or_else(PoisonError::into_inner).contains(id, index);
+    match follower {
+        Some(follower) if serves && !has_refused() => Nearest::Follower(follower),
+        Some(_) => Nearest::LeaderForNow,
+        None => Nearest::Leader,
+    }
+}
+
+/// Notes that a follower has not served a partition. It is read at its leader for a while.
+pub fn follower_refused(forwarder: &Forwarder, topic: &str, partition: i32) {
+    // After a change of the leader, this broker's own replica serves again as soon as it can.
+    if !matches!(nearest(forwarder, topic, partition), Nearest::Follower(_)) {
+        return;
+    }
+    if let Some(topic) = forwarder.engine.known_topic(topic) {
+        forwarder
+            .leader_reads
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(topic.id, PartitionId(partition));
+    }
 }

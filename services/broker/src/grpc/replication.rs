@@ -176,7 +176,7 @@ mod tests {
         let ended = internal::PartitionNews { end, ..news.clone() };
         let check = |news: &internal::PartitionNews, batches: Vec<Bytes>| {
             let message = || FollowerMessage {
-                around: internal::ReplicateResponse { partitions: vec![news.clone()] },
+                around: internal::ReplicateResponse { partitions: vec![news.clone()], ping: 0 },
                 batches: batches.clone(),
             };
             zero_copy_body::assert_wire(message(), &into_message(message()));

@@ -4,12 +4,12 @@ use crate::access::{Caller, Throttle, Use};
 use crate::byte_budget::Charge;
 use crate::operations::{Answer, Operations};
 use crate::produce::request::MAX_TIMEOUT_MS;
-use crate::read::ahead::ReadAhead;
+use crate::read::stored::Fetcher;
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
-use thalweg_core::stored_read::{StoredFetch, StoredPartition};
+use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_core::{LeaderEpoch, Offset, TopicId};
@@ -28,13 +28,13 @@ pub struct Call {
     caller: Caller,
     /// The quota that the request uses.
     quota: Option<(Throttle, Use)>,
-    ahead: Arc<ReadAhead>,
+    fetcher: Arc<Fetcher>,
     charges: Mutex<Vec<Charge>>,
 }
 
 impl Call {
     /// A request of `caller`.
-    pub fn new(operations: Arc<Operations>, caller: Caller, kind: Kind, ahead: Arc<ReadAhead>) -> Call {
+    pub fn new(operations: Arc<Operations>, caller: Caller, kind: Kind, fetcher: Arc<Fetcher>) -> Call {
         let used = match kind {
             Kind::Produce => Some(Use::BytesIn),
             Kind::Fetch => Some(Use::BytesOut),
@@ -42,7 +42,7 @@ impl Call {
             Kind::Greeting | Kind::Member => None,
         };
         let quota = used.and_then(|used| Some((caller.access.throttle()?, used)));
-        Call { operations, caller, quota, ahead, charges: Mutex::default() }
+        Call { operations, caller, quota, fetcher, charges: Mutex::default() }
     }
 
     /// Waits until the caller's earlier requests are within its quota, and counts this one, which has `len` bytes.
@@ -84,7 +84,7 @@ impl Call {
 
     /// Prepares the next request of the connection. Call this when the response is sent.
     pub fn read_ahead(&self) {
-        self.ahead.begin();
+        self.fetcher.answered();
     }
 
     /// Counts the bytes of the response in place of those of its parts.
@@ -125,19 +125,17 @@ impl thalweg_kafka::Operations for Call {
         Ok(self.appended(self.operations.append(&self.caller, batch, acks)?, replicated_within))
     }
 
-    fn fetch_stored(
-        &self,
-        mut request: StoredFetch,
-    ) -> BoxFuture<'_, Vec<Result<StoredPartition, ApiError>>> {
+    fn fetch_stored(&self, mut request: StoredFetch) -> BoxFuture<'_, Option<StoredAnswer<ApiError>>> {
         Box::pin(async move {
             // The client must not wait so long for its next answer that it gives up.
             let per_second =
                 self.quota.as_ref().and_then(|(throttle, used)| throttle.limit(*used)?.try_into().ok());
             request.max_bytes = request.max_bytes.min(per_second.unwrap_or(usize::MAX));
-            let (results, charge) = self.operations.fetch_stored(&self.caller, request, &self.ahead).await;
+            let (results, charge) =
+                self.operations.fetch_stored(&self.caller, request, &self.fetcher).await?;
             self.charge_quota(charge.bytes());
             self.keep(charge);
-            results
+            Some(results)
         })
     }
 

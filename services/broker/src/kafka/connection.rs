@@ -11,7 +11,7 @@ use super::socket::{self, Outgoing};
 use crate::access::{Caller, Protocol};
 use crate::byte_budget::{ByteBudget, Charge};
 use crate::kafka::metrics::KafkaMetrics;
-use crate::read::ahead::ReadAhead;
+use crate::read::stored::Fetcher;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::collections::VecDeque;
@@ -72,18 +72,18 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let login_ended = login.ended();
     let (from, to) = socket::split(io, port.server.stall_timeout);
-    let ahead = Arc::new(ReadAhead::default());
+    let fetcher = Arc::new(Fetcher::default());
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(to, to_answer, &port.metrics);
     tokio::pin!(answering);
     let ends_with_connection = AtomicBool::new(false);
     let beginning = async {
         tokio::select! {
-            Err(end) = begin_all(&port, from, login, &ahead, begun, &ends_with_connection) => {
+            Err(end) = begin_all(&port, from, login, &fetcher, begun, &ends_with_connection) => {
                 (end, if ends_with_connection.load(Ordering::Relaxed) { Duration::ZERO } else { AFTER_CLOSE })
             }
             end = login_ended => (end, Duration::ZERO),
-            () = port.operations.read_ahead(&ahead) => (End::Closed, AFTER_CLOSE),
+            () = port.operations.run_fetcher(&fetcher) => (End::Closed, AFTER_CLOSE),
             () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
         }
     };
@@ -111,7 +111,7 @@ async fn begin_all(
     port: &KafkaPort,
     from: impl AsyncRead + Unpin,
     mut login: Login<'_>,
-    ahead: &Arc<ReadAhead>,
+    fetcher: &Arc<Fetcher>,
     begun: mpsc::Sender<Begun>,
     ends_with_connection: &AtomicBool,
 ) -> Result<Infallible, End> {
@@ -127,8 +127,12 @@ async fn begin_all(
         if head.kind != Kind::Greeting {
             let access = login.access().await?.for_call(format_args!("kafka/{}", head.name));
             let caller = Caller { protocol: Protocol::Kafka, ..Caller::client(access, login.address, None) };
-            call =
-                Some(Arc::new(Call::new(Arc::clone(&port.operations), caller, head.kind, Arc::clone(ahead))));
+            call = Some(Arc::new(Call::new(
+                Arc::clone(&port.operations),
+                caller,
+                head.kind,
+                Arc::clone(fetcher),
+            )));
         }
         // A request that cannot begin stays in the socket.
         let may_begin = async {

@@ -7,6 +7,7 @@ mod set_aside;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerLink;
+use crate::read::session_memory::SessionMemory;
 use arc_swap::ArcSwap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub struct Local {
     pub controller: Arc<ControllerLink>,
     /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
     pub answers: Arc<ByteBudget>,
+    /// The memory of the fetch sessions of Kafka's clients.
+    pub session_memory: Arc<SessionMemory>,
     /// The memory of writes that wait for their acknowledgement.
     pub in_flight: Arc<ByteBudget>,
     /// The expiry times of the certificates of controllers and coordinators. Other brokers report their own.

@@ -8,9 +8,11 @@ use crate::kafka;
 use crate::parts::Parts;
 use compaction::Compacted;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use thalweg_core::Timestamp;
 use thalweg_partition::DirState;
+use thalweg_partition::engine::CrossRackBytes;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::observe::{Family, Samples, Source};
@@ -45,6 +47,16 @@ static REPLICATED_OUT: Family = Family::counter(
     "Bytes of batches that were read for followers.",
     &[],
 );
+static CROSS_RACK: Family = Family::counter(
+    "thalweg_cross_rack_bytes_total",
+    "Bytes of records that went to another rack: read by a client or broker that names its rack, sent to a follower, or forwarded to a leader.",
+    &["traffic"],
+);
+static UNSYNCED: Family = Family::gauge(
+    "thalweg_log_unsynced_bytes",
+    "Bytes of records that are appended and not on disk yet.",
+    &[],
+);
 static PARTITIONS: Family = Family::gauge("thalweg_broker_partitions", "Replicas on this broker.", &["role"]);
 static UNDER_REPLICATED: Family = Family::gauge(
     "thalweg_under_replicated_partitions",
@@ -62,7 +74,7 @@ static ISR_EXPANDS: Family =
     Family::counter("thalweg_isr_expands_total", "How often the ISR of a partition led here grew.", &[]);
 static BUDGET: Family = Family::gauge(
     "thalweg_broker_budget_bytes",
-    "Bytes held: of produce requests not acknowledged, of unary fetch answers not sent, of messages that are being received.",
+    "Bytes held: of produce requests not acknowledged, of unary fetch answers not sent, of fetch sessions, of messages that are being received.",
     &["budget"],
 );
 static BUDGET_LIMIT: Family = Family::gauge(
@@ -149,7 +161,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 43] = [
+pub static FAMILIES: [&Family; 45] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -167,6 +179,7 @@ pub static FAMILIES: [&Family; 43] = [
     &transactions::IDLE,
     &REPLICATED_IN,
     &REPLICATED_OUT,
+    &CROSS_RACK,
     &PARTITIONS,
     &UNDER_REPLICATED,
     &UNDER_MIN_ISR,
@@ -187,6 +200,7 @@ pub static FAMILIES: [&Family; 43] = [
     &CAPACITY,
     &FLUSH,
     &FLUSH_QUEUE,
+    &UNSYNCED,
     &RECOVERY,
     &RECOVERED,
     &REFUSED_CREDENTIALS,
@@ -315,6 +329,13 @@ impl Source for BrokerSource {
             others.report(OTHER_TOPICS, samples);
         }
         totals.report(samples);
+        let CrossRackBytes { read, replication, forwarded_writes } = &parts.engine.cross_rack;
+        for (traffic, bytes) in
+            [("read", read), ("replication", replication), ("forwarded_write", forwarded_writes)]
+        {
+            samples.count(&CROSS_RACK, &[traffic], bytes.load(Ordering::Relaxed));
+        }
+        samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
         transactions::report_markers(&parts.transactions, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
@@ -361,9 +382,10 @@ fn directory(dir: &DirState, samples: &mut Samples<'_>) {
 }
 
 fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
-    let all: [(&str, &ByteBudget); 4] = [
+    let all: [(&str, &ByteBudget); 5] = [
         ("produce", &parts.writes.in_flight),
         ("fetch", &parts.local.answers),
+        ("fetch_sessions", parts.local.session_memory.budget()),
         ("receive", &parts.half_received),
         ("receive_internal", &parts.half_received_internal),
     ];

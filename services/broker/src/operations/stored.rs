@@ -5,13 +5,12 @@ use crate::access::Caller;
 use crate::byte_budget::Charge;
 use crate::local::acks::{timed_out, wait_for_acks};
 use crate::produce::{batch, topic_settings};
-use crate::read::ahead::ReadAhead;
-use crate::read::stored;
+use crate::read::stored::Fetcher;
 use crate::transaction::partition::to_proto;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::stored_read::StoredFetch;
+use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::BatchToWrite;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
@@ -28,8 +27,9 @@ use tokio::time::Instant;
 const READABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Operations {
-    /// Waits until the broker has room for more writes that are not acknowledged.
+    /// Waits until the broker has room for more writes that are not acknowledged, or not synced.
     pub async fn room_for_writes(&self) {
+        self.local.engine.replicas.room_on_disks().await;
         self.local.in_flight.room().await;
     }
 
@@ -144,20 +144,19 @@ impl Operations {
         }
     }
 
-    /// Reads batches with their markers. Each partition has its own result. Keep the charge as long as they.
+    /// Reads batches with their markers, as [`Fetcher::fetch`] does.
     pub async fn fetch_stored(
         &self,
         caller: &Caller,
         request: StoredFetch,
-        ahead: &Arc<ReadAhead>,
-    ) -> (stored::Results, Charge) {
-        stored::fetch(&self.local, &caller.access, request, ahead).await
+        fetcher: &Fetcher,
+    ) -> Option<(StoredAnswer<ApiError>, Charge)> {
+        fetcher.fetch(&self.local, caller, request).await
     }
 
-    /// Reads what the last [`fetch_stored`](Self::fetch_stored) with `ahead` expects to be asked for next.
-    /// Never returns.
-    pub async fn read_ahead(&self, ahead: &ReadAhead) {
-        ahead.run(&self.local).await;
+    /// Does the background work of a connection's reads. Never returns.
+    pub async fn run_fetcher(&self, fetcher: &Fetcher) {
+        fetcher.run(&self.local).await;
     }
 
     /// The newest leader epoch of a partition that is not above `epoch`, and the offset at which it ends.

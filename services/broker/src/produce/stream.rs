@@ -165,6 +165,7 @@ impl ProduceStream {
             && !self.commits.is_running()
             && self.pending.len() < limits.stream_in_flight_requests
             && self.pending_bytes < limits.stream_in_flight_bytes;
+        let pause = self.writes.engine.replicas.write_pause();
         let room = self.writes.in_flight.has_room();
         tokio::select! {
             biased;
@@ -188,10 +189,11 @@ impl ProduceStream {
                 return Some(answer);
             }
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
-            message = self.inbound.next(), if wanted && room => self.handle_message(message),
+            message = self.inbound.next(), if wanted && room && pause.is_zero() => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
             () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.writes),
             () = self.writes.in_flight.room(), if wanted && !room => {}
+            () = self.writes.engine.replicas.room_on_disks(), if wanted && !pause.is_zero() => {}
         }
         None
     }

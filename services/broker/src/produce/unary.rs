@@ -16,6 +16,9 @@ use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use tokio::time::Instant;
 
+/// How long a call waits while too many bytes are not synced.
+const MAX_DISK_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Serves one call. `deadline` is the time by which the answer must be sent, if the call has a deadline.
 pub async fn produce(
     writes: &Writes,
@@ -29,6 +32,14 @@ pub async fn produce(
             "the broker holds as many bytes of unacknowledged records as it may; retry after a pause",
         ));
     };
+    let replicas = &writes.engine.replicas;
+    if !replicas.write_pause().is_zero() {
+        let until = Instant::now() + MAX_DISK_WAIT;
+        let room =
+            tokio::time::timeout_at(deadline.map_or(until, |at| at.min(until)), replicas.room_on_disks());
+        let message = "the broker's disks are behind its writes; retry after a pause";
+        room.await.map_err(|_| ApiError::new(ErrorCode::Throttled, message))?;
+    }
     let without_acks = has_no_answer(&request);
     let partition = request.partition.unwrap_or(-1);
     let caller = trace::current(writes.engine.replicas.tracing());

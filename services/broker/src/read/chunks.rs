@@ -47,6 +47,11 @@ impl Chunks {
         }
     }
 
+    /// Sets the caller's rack. Empty if it is not known.
+    pub fn set_rack(&mut self, rack: &str) {
+        self.reader.set_rack(rack);
+    }
+
     /// The number of assigned partitions.
     pub fn len(&self) -> usize {
         self.by_name.len()

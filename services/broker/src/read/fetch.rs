@@ -1,6 +1,6 @@
 //! The unary Fetch: reads once, or waits until there is enough data (long poll).
 //!
-//! This call reads only partitions that this broker leads. `forward/fetch.rs` calls other leaders.
+//! This call reads only replicas on this broker. `forward/fetch.rs` calls other brokers.
 
 use super::long_poll::{Found, Polled, Terms, long_poll};
 use super::reader::{Reader, Wanted};
@@ -39,6 +39,7 @@ pub async fn fetch(
         _ => Ok(partition_error(wanted.topic.clone(), wanted.partition, 0, &error)),
     };
     let mut reader = Reader::for_answers(Arc::clone(local), options.read.bound, None);
+    reader.set_rack(&request.rack);
     for one in &request.partitions {
         let wanted = Wanted {
             topic: &one.topic,
@@ -47,6 +48,7 @@ pub async fn fetch(
             offset: Offset(one.offset),
             leader_epoch: one.current_leader_epoch,
             last_epoch: one.last_leader_epoch,
+            accepts_follower: one.accepts_follower,
         };
         if let Err(error) = reader.add(wanted, one) {
             partitions.push(refusal(one, error)?);

@@ -1,7 +1,7 @@
 //! FetchStream: one state machine that the response stream polls. It reads while there are credits and data.
 //! Otherwise it sleeps until a notification, a command or the shutdown.
 //!
-//! This stream reads only partitions that this broker leads. If the leader of a partition changes, the stream
+//! This stream reads only replicas on this broker. If the leader of a partition changes, the stream
 //! sends an error for that partition and stops reading it. `forward/relay.rs` follows the new leader.
 
 use super::chunks::{Assigned, Chunks};
@@ -251,6 +251,7 @@ impl FetchStream {
         if assign.partitions.len() > max_partitions {
             return Err(too_many());
         }
+        reader.set_rack(&assign.rack);
         for wanted in assign.partitions {
             if reader.len() >= max_partitions && !reader.has(&wanted.topic, wanted.partition) {
                 return Err(too_many());
@@ -262,6 +263,7 @@ impl FetchStream {
                 offset: Offset(wanted.offset),
                 leader_epoch: None,
                 last_epoch: wanted.last_leader_epoch,
+                accepts_follower: wanted.accepts_follower,
             };
             if let Err(error) = reader.assign(place, wanted.tag, None) {
                 self.refused.push_back(partition_error(wanted.topic, wanted.partition, wanted.tag, &error));

@@ -6,16 +6,20 @@
 //!   FetchStream, Tail ─► Chunks ──┘
 //! ```
 
-pub mod ahead;
+mod ahead;
 mod chunks;
 mod confirm_leader;
+mod contacts;
 pub mod credit;
 pub mod decode;
 pub mod fetch;
 pub mod fetch_stream;
 pub mod list_offsets;
 mod long_poll;
+pub mod nearby;
 mod reader;
+mod session;
+pub mod session_memory;
 pub mod stored;
 pub mod tail;
 

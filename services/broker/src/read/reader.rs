@@ -6,10 +6,13 @@
 //!             └───────── a notification, or `read_again` ─────────┘
 //! ```
 //! A partition without news costs nothing. A read that waits for the disk holds up no other partition.
+//!
+//! A follower serves only what its leader would (ADR 47). In place of any error, it names the leader.
 
 use super::SETTLE_TIMEOUT;
 use super::ahead::{Position, ReadAhead};
 use super::confirm_leader::Refusal;
+use super::contacts::Contacts;
 use crate::byte_budget::ByteBudget;
 use crate::local::Local;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
@@ -17,11 +20,12 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
+use std::sync::atomic::Ordering;
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{Batches, Read, ReadLimits, divergence, read, wait_until_settled};
-use thalweg_partition::replicas::{Registration, Waiter};
+use thalweg_partition::replicas::{LeaderContact, Partition, Registration, Waiter};
 use thalweg_proto::ApiError;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -41,6 +45,8 @@ pub struct Wanted<'a> {
     pub leader_epoch: Option<i32>,
     /// The leader epoch of the last record that the caller has read.
     pub last_epoch: Option<i32>,
+    /// Whether this broker may serve the partition as a follower.
+    pub accepts_follower: bool,
 }
 
 /// The number of a partition in a reader. After [`Reader::remove`], another partition may get it.
@@ -65,6 +71,9 @@ pub struct Reader<T> {
     /// The budget that counts the buffers of reads from the disk.
     budget: Option<Arc<ByteBudget>>,
     ahead: Option<Arc<ReadAhead>>,
+    contacts: Contacts,
+    /// Whether the caller is known to be in another rack.
+    is_in_other_rack: bool,
 }
 
 struct Slot<T> {
@@ -72,11 +81,16 @@ struct Slot<T> {
     registration: Registration,
     /// The leader epoch in which the partition is read.
     epoch: LeaderEpoch,
+    /// On a follower: the contact with the leader, and the ping that must be answered before the first read.
+    follower: Option<(Arc<LeaderContact>, u64)>,
     next: Offset,
     /// Whether there was news during the read.
     has_news: bool,
     reading: Option<AbortHandle>,
 }
+
+/// A replica with its leader epoch, and on a follower the contact with the leader.
+type Replica = (Arc<Partition>, LeaderEpoch, Option<Arc<LeaderContact>>);
 
 type Done = (Key, Result<Batches, ApiError>);
 
@@ -97,6 +111,8 @@ impl<T> Reader<T> {
             disk: Arc::new(Semaphore::new(DISK_READS)),
             budget: None,
             ahead: None,
+            contacts: Contacts::default(),
+            is_in_other_rack: false,
         }
     }
 
@@ -112,6 +128,17 @@ impl<T> Reader<T> {
         &self.local
     }
 
+    /// Sets the caller's rack, for the count of bytes that cross racks. Empty if it is not known.
+    pub fn set_rack(&mut self, rack: &str) {
+        self.is_in_other_rack =
+            !rack.is_empty() && self.local.config.rack.as_deref().is_some_and(|own| own != rack);
+    }
+
+    /// The keys of all partitions.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        (0..).zip(&self.slots).filter(|(_, slot)| slot.is_some()).map(|(key, _)| key)
+    }
+
     /// The number of partitions.
     pub fn len(&self) -> usize {
         self.slots.len() - self.free.len()
@@ -124,28 +151,63 @@ impl<T> Reader<T> {
             let message = "an offset must not be negative; ListOffsets finds the first and last offset";
             return Err(ApiError::invalid("offset", message));
         }
-        let partition = self.local.engine.led_here_of(wanted.topic, wanted.topic_id, wanted.partition)?;
-        let epoch = partition.role().leader_epoch;
-        check_epoch(wanted.leader_epoch, epoch)?;
-        divergence::check(&partition, wanted.offset, wanted.last_epoch)?;
+        let (partition, epoch, contact) = self.find(wanted)?;
+        let follower = contact.map(|contact| {
+            self.contacts.add(&contact);
+            let ping = contact.ask();
+            (contact, ping)
+        });
         let key = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.is_ready.push(false);
             Key::try_from(self.slots.len() - 1).expect("a reader has no more partitions than a cluster")
         });
         let registration = partition.register(self.waiter.slot(key));
-        let slot = Slot { value, registration, epoch, next: wanted.offset, has_news: false, reading: None };
+        let slot = Slot {
+            value,
+            registration,
+            epoch,
+            follower,
+            next: wanted.offset,
+            has_news: false,
+            reading: None,
+        };
         self.slots[key as usize] = Some(slot);
         // Records that are in the log already send no notification.
         self.read_again(key);
         Ok(key)
     }
 
+    fn find(&self, wanted: Wanted<'_>) -> Result<Replica, ApiError> {
+        let engine = &self.local.engine;
+        let not_leader = match engine.led_here_of(wanted.topic, wanted.topic_id, wanted.partition) {
+            Err(error) if wanted.accepts_follower && error.code == ErrorCode::NotLeader => error,
+            led => {
+                let partition = led?;
+                let epoch = partition.role().leader_epoch;
+                check_epoch(wanted.leader_epoch, epoch)?;
+                divergence::check(&partition, wanted.offset, wanted.last_epoch)?;
+                return Ok((partition, epoch, None));
+            }
+        };
+        let is_meant =
+            |found: &Arc<Partition>| wanted.topic_id.is_empty() || found.topic_id().0 == *wanted.topic_id;
+        let partition = engine.served_as_follower(wanted.topic, wanted.partition).filter(is_meant);
+        let serving = partition.and_then(|partition| Some((partition.serving_as_follower()?, partition)));
+        let Some(((epoch, contact), partition)) = serving else { return Err(not_leader) };
+        check_epoch(wanted.leader_epoch, epoch)?;
+        let has_same_records = wanted.last_epoch.is_none_or(|last| last <= epoch.get())
+            && divergence::check(&partition, wanted.offset, wanted.last_epoch).is_ok();
+        if has_same_records { Ok((partition, epoch, Some(contact))) } else { Err(not_leader) }
+    }
+
     /// Removes a partition, and returns its value.
     pub fn remove(&mut self, key: Key) -> T {
         self.cancel(key);
         self.free.push(key);
-        self.slots[key as usize].take().expect("the key is in use").value
+        let slot = self.slots[key as usize].take().expect("the key is in use");
+        slot.follower.inspect(|(contact, _)| self.contacts.remove(contact));
+        slot.value
     }
 
     /// The owner's value of a partition.
@@ -171,6 +233,24 @@ impl<T> Reader<T> {
         slot.next = next;
         if bytes > 0 {
             slot.registration.partition().traffic().read(records, bytes);
+            if self.is_in_other_rack {
+                self.local.engine.cross_rack.read.fetch_add(bytes as u64, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Reads a partition again, from this offset on.
+    pub fn seek(&mut self, key: Key, offset: Offset) {
+        self.cancel(key);
+        self.slot_mut(key).next = offset;
+        self.read_again(key);
+    }
+
+    /// Gives up the reads that have begun. Their partitions are read first next time.
+    pub fn cancel_reads(&mut self) {
+        if self.is_reading() {
+            Vec::from_iter(self.keys()).into_iter().for_each(|key| self.cancel(key));
+            self.reading.clear();
         }
     }
 
@@ -193,6 +273,9 @@ impl<T> Reader<T> {
 
     /// Makes the partitions ready that have sent a notification.
     pub fn take_notifications(&mut self) {
+        if self.contacts.lost().now_or_never().is_some() {
+            self.read_all_again();
+        }
         let mut marked = std::mem::take(&mut self.marked);
         self.waiter.take_ready(&mut marked);
         for key in marked.drain(..) {
@@ -215,7 +298,13 @@ impl<T> Reader<T> {
         };
         let (at, limits) = (self.position(key), limits(key, self.value(key)));
         let (disk, budget, ahead) = (Arc::clone(&self.disk), self.budget.clone(), self.ahead.clone());
+        let follower = self.slot(key).follower.clone();
         let reading = async move {
+            if let Some((contact, ping)) = follower
+                && !contact.wait(ping).await
+            {
+                return Err(ApiError::new(ErrorCode::NotLeader, "the leader does not answer"));
+            }
             // Kafka's clients get the high watermark with each answer, and must never see it go back.
             if !at.bound.hides() {
                 wait_until_settled(&at.partition, Instant::now() + SETTLE_TIMEOUT).await?;
@@ -260,15 +349,21 @@ impl<T> Reader<T> {
             // Check the role after the read, because a follower may cut its log.
             let partition = slot.registration.partition();
             let leading = partition.leading().map(|role| role.leader_epoch);
-            match leading {
-                Some(epoch) if epoch == slot.epoch => {
+            match (leading, &slot.follower, result) {
+                (Some(epoch), None, result) if epoch == slot.epoch => {
                     return Some((key, result.map_err(|error| Refusal::of_leader(error, partition, epoch))));
                 }
                 // Kafka's clients must learn of a new epoch. The others need not.
-                Some(epoch) if !is_strict => {
+                (Some(epoch), None, _) if !is_strict => {
                     slot.epoch = epoch;
                     self.read_first(key);
-                    self.waiter.wake();
+                }
+                (_, Some((contact, _)), Ok(batches))
+                    if partition
+                        .serving_as_follower()
+                        .is_some_and(|(epoch, now)| epoch == slot.epoch && Arc::ptr_eq(&now, contact)) =>
+                {
+                    return Some((key, Ok(batches)));
                 }
                 _ => {
                     let at = partition.topic_partition();
@@ -286,8 +381,13 @@ impl<T> Reader<T> {
                 biased;
                 Some(done) = self.reading.next() => self.done = done.ok(),
                 () = self.waiter.marked() => {}
+                () = self.contacts.lost() => self.read_all_again(),
             }
         }
+    }
+
+    fn read_all_again(&mut self) {
+        Vec::from_iter(self.keys()).into_iter().for_each(|key| self.read_again(key));
     }
 
     /// Gives up the read of a partition, if one has begun. The partition is ready again.

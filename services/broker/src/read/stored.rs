@@ -1,83 +1,136 @@
-//! Reads batches as they are stored, for Kafka's clients.
+//! [`Fetcher`]: serves the reads of one connection with Kafka's protocol.
 
-use super::ahead::ReadAhead;
-use super::fetch::{MAX_PARTITIONS, MAX_WAIT_MS};
-use super::long_poll::{Found, Terms, long_poll};
-use super::reader::{Reader, Wanted};
-use crate::access::Access;
+use super::ahead::{Position, ReadAhead};
+use super::fetch::MAX_WAIT_MS;
+use super::long_poll::Terms;
+use super::nearby::{LeaderReads, follower_in};
+use super::session::{Results, Session};
+use super::session_memory::Share;
+use crate::access::Caller;
 use crate::byte_budget::Charge;
 use crate::local::Local;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::stored_read::{StoredFetch, StoredPartition};
-use thalweg_partition::ReadBound;
-use thalweg_partition::read::Batches;
+use thalweg_core::BrokerId;
+use thalweg_core::stored_read::{SessionStep, StoredAnswer, StoredFetch, StoredPartition};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
-/// The result for each partition, in the order of the request.
-pub type Results = Vec<Result<StoredPartition, ApiError>>;
+/// A session without requests is dropped after this time. It would keep the files of deleted topics open.
+const IDLE: Duration = Duration::from_secs(120);
 
-/// Serves one read of a caller with these rights. Keep the charge as long as the results.
-pub async fn fetch(
-    local: &Arc<Local>,
-    access: &Access,
-    request: StoredFetch,
-    ahead: &Arc<ReadAhead>,
-) -> (Results, Charge) {
-    let mut until = Instant::now() + request.max_wait.min(Duration::from_millis(MAX_WAIT_MS.into()));
-    let bound = if request.committed_only { ReadBound::StoredStable } else { ReadBound::Stored };
-    let mut reader = Reader::for_answers(Arc::clone(local), bound, Some(Arc::clone(ahead)));
-    let mut results = Results::new();
-    for topic in &request.topics {
-        let allowed = access.check(Operation::Read, Resource::topic(&topic.name));
-        for one in &topic.partitions {
-            let wanted = Wanted {
-                topic: &topic.name,
-                topic_id: topic.id.as_ref().map_or(&[], |id| &id.0),
-                partition: one.partition,
-                offset: one.offset,
-                leader_epoch: one.leader_epoch,
-                last_epoch: None,
-            };
-            let added = allowed.clone().and_then(|()| match results.len() {
-                ..MAX_PARTITIONS => reader.add(wanted, (results.len(), &topic.name, one.max_bytes)),
-                _ => {
-                    Err(ApiError::invalid("partitions", format!("name at most {MAX_PARTITIONS} partitions")))
-                }
-            });
-            results.push(added.map(|_| StoredPartition::unknown()));
-        }
-    }
-    if !local.answers.has_room() {
-        let _ = tokio::time::timeout_at(until, local.answers.room()).await;
-    }
-    if results.iter().any(Result::is_err) {
-        until = Instant::now();
-    }
-    let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
-    let terms = Terms { min_bytes: request.min_bytes, max_bytes, until, deadline: None, fills: false };
-    let polled = long_poll(&mut reader, terms, |(.., max_bytes)| *max_bytes).await;
-    // Plan to read as much again from the partitions that have more.
-    let (mut planned, mut left) = (Vec::new(), max_bytes);
-    for Found { key, result, .. } in polled.partitions {
-        let (at, topic, max_bytes) = *reader.value(key);
-        if left > 0 && result.as_ref().is_ok_and(|read| read.has_more() && !read.pieces.is_empty()) {
-            planned.push((reader.position(key), max_bytes.min(left)));
-            left = left.saturating_sub(max_bytes);
-        }
-        // The caller may have lost the right while it waited.
-        let result = access.check(Operation::Read, Resource::topic(topic)).and(result);
-        results[at] = result.map(|batches| stored(batches, request.committed_only));
-    }
-    ahead.plan(planned);
-    (results, polled.held)
+/// What is remembered between the reads of one connection.
+#[derive(Default)]
+pub struct Fetcher {
+    ahead: Arc<ReadAhead>,
+    /// `None` during a read.
+    state: Mutex<Option<State>>,
 }
 
-fn stored(Batches { pieces, mut aborted, ends, .. }: Batches, committed_only: bool) -> StoredPartition {
-    // Some clients need this order.
-    aborted.sort_unstable_by_key(|(producer, first_offset)| (*first_offset, *producer));
-    aborted.dedup();
-    StoredPartition { batches: pieces, aborted: committed_only.then_some(aborted), ends }
+struct State {
+    session: Option<Session>,
+    /// The partitions whose reader was sent to a follower a moment ago. If it is back, the follower has not served it.
+    redirected: LeaderReads,
+    share: Share,
+    used_at: Instant,
+}
+
+impl Fetcher {
+    fn state(&self) -> MutexGuard<'_, Option<State>> {
+        // The value is only replaced as a whole.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serves one read. `None` if it continues a session that does not exist, or has no more room. Keep the charge as
+    /// long as the answer.
+    pub async fn fetch(
+        &self,
+        local: &Arc<Local>,
+        caller: &Caller,
+        request: StoredFetch,
+    ) -> Option<(StoredAnswer<ApiError>, Charge)> {
+        let until = Instant::now() + request.max_wait.min(Duration::from_millis(MAX_WAIT_MS.into()));
+        let state = self.state().take().map(|state| (state.session, state.redirected, state.share));
+        let (mut kept, mut redirected, mut share) =
+            state.unwrap_or_else(|| (None, LeaderReads::default(), local.session_memory.share(caller)));
+        let mut session = match (request.session, kept.take_if(|_| request.session != SessionStep::Without)) {
+            (SessionStep::Continue, session) => session.filter(|session| session.fits(&request))?,
+            _ => Session::new(local, &request, &self.ahead),
+        };
+        session.update(&request);
+        let size = |sessions: usize, redirected: usize| sessions + redirected * LeaderReads::ENTRY_BYTES;
+        let has_session = matches!(request.session, SessionStep::Begin | SessionStep::Continue)
+            && !session.is_empty()
+            && share.resize(size(session.bytes(), redirected.len()));
+        if request.session == SessionStep::Continue && !has_session && !session.is_empty() {
+            return None;
+        }
+        let sessions = if has_session { session.bytes() } else { kept.as_ref().map_or(0, Session::bytes) };
+        share.resize(size(sessions, redirected.len()));
+
+        if !local.answers.has_room() {
+            let _ = tokio::time::timeout_at(until, local.answers.room()).await;
+        }
+        let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
+        let terms = Terms { min_bytes: request.min_bytes, max_bytes, until, deadline: None, fills: false };
+        let redirect = |rack: &str, at: &Position| {
+            let (topic, index) = (at.partition.topic_id(), at.partition.topic_partition().partition);
+            let follower = follower_for(local, rack, at).filter(|_| !redirected.contains(topic, index))?;
+            share.resize(size(sessions, redirected.len() + 1)).then(|| {
+                redirected.insert(topic, index);
+                follower
+            })
+        };
+        let (mut partitions, held, planned) = session.read(&caller.access, terms, redirect).await;
+        self.ahead.plan(planned);
+        if request.session != SessionStep::Continue {
+            partitions = for_each_wanted(request, partitions);
+        }
+        let session = if has_session { Some(session) } else { kept };
+        *self.state() = Some(State { session, redirected, share, used_at: Instant::now() });
+        Some((StoredAnswer { has_session, partitions }, held))
+    }
+
+    /// Call this when an answer is sent.
+    pub fn answered(&self) {
+        self.ahead.begin();
+    }
+
+    /// Reads ahead, and frees the memory of an idle reader. Never returns.
+    pub async fn run(&self, local: &Local) {
+        let expire = async {
+            loop {
+                tokio::time::sleep(IDLE / 4).await;
+                self.state().take_if(|state| state.used_at.elapsed() >= IDLE);
+            }
+        };
+        tokio::join!(self.ahead.run(local), expire);
+    }
+}
+
+/// The follower in a rack that has the records at a position, if this broker leads the partition.
+fn follower_for(local: &Local, rack: &str, at: &Position) -> Option<BrokerId> {
+    let (log, index) = (at.partition.log(), at.partition.topic_partition().partition);
+    // A client resets its position only after an answer of the leader.
+    if at.partition.is_high_watermark_unknown()
+        || !(log.log_start_offset()..=log.high_watermark()).contains(&at.offset)
+    {
+        return None;
+    }
+    let image = local.engine.metadata.image();
+    let state = image.topic_by_id(at.partition.topic_id())?.partition(index)?;
+    follower_in(rack, &image, index, state).filter(|id| at.partition.active_followers().contains(id))
+}
+
+/// One result for each partition of the request, in its order. The Java client discards an answer that lacks one.
+fn for_each_wanted(request: StoredFetch, results: Results) -> Results {
+    let mut results: HashMap<_, _> = results.into_iter().map(|(name, result)| (name, Some(result))).collect();
+    let result = |(name, _)| {
+        // The disk may not have answered yet. A partition that is named twice is answered once.
+        let result =
+            results.insert(Clone::clone(&name), None).unwrap_or(Some(Ok(StoredPartition::unknown())))?;
+        Some((name, result))
+    };
+    request.partitions.into_iter().filter_map(result).collect()
 }

@@ -77,8 +77,15 @@ pub async fn tail(
         }
         let (topic_id, at) = (partition.topic_id(), partition.topic_partition());
         let (topic, partition) = (at.topic.as_str(), at.partition.get());
-        let wanted =
-            Wanted { topic, topic_id: &topic_id.0, partition, offset, leader_epoch: None, last_epoch: None };
+        let wanted = Wanted {
+            topic,
+            topic_id: &topic_id.0,
+            partition,
+            offset,
+            leader_epoch: None,
+            last_epoch: None,
+            accepts_follower: false,
+        };
         reader.assign(wanted, 0, request.until_end.then_some(end))?;
     }
     let state = Tail {

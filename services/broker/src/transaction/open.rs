@@ -7,6 +7,7 @@ use crate::access::Caller;
 use crate::coordinator::unexpected_reply;
 use crate::transaction::Transactions;
 use futures_util::future::join_all;
+use std::sync::Arc;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
 use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity, UNKNOWN_MARKER};
@@ -33,16 +34,23 @@ pub(super) struct Open {
 
 /// The open transactions. Also returns an error if some groups could not be asked.
 pub(super) async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<Open>, Option<ApiError>) {
-    let (mut open, mut groups) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
     if transactions.engine.metadata.image().feature_level() < TRANSACTIONS_LEVEL {
         return (open, None);
     }
-    for led in transactions.engine.replicas.led_partitions() {
-        let (at, log) = (led.topic_partition(), led.log());
-        if at.topic.as_str() == OFFSETS_TOPIC {
-            groups.push(at.clone());
-        } else if log.last_stable_offset() < log.high_watermark()
-            || log.high_watermark() == log.log_start_offset()
+    let engine = &transactions.engine;
+    let shards = engine.known_topic(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions);
+    let shards = (0..shards).filter_map(|shard| engine.led_here(OFFSETS_TOPIC, shard).ok());
+    let groups = Vec::from_iter(shards.map(|led| led.topic_partition().clone()));
+    for log in engine.replicas.logs().transactional_logs() {
+        let at = log.topic_partition();
+        let is_led = engine
+            .led_here(at.topic.as_str(), at.partition.get())
+            .is_ok_and(|led| Arc::ptr_eq(led.log(), &log));
+        if is_led
+            && at.topic.as_str() != OFFSETS_TOPIC
+            && (log.last_stable_offset() < log.high_watermark()
+                || log.high_watermark() == log.log_start_offset())
         {
             open.extend(log.open_transactions().into_iter().filter_map(|producer| {
                 let who = ProducerIdentity { id: producer.producer_id, epoch: producer.producer_epoch };

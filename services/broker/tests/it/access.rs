@@ -289,7 +289,7 @@ async fn a_name_that_is_too_long_is_refused_and_not_repeated() {
         let partitions = vec![v1::FetchStreamPartition { topic: name.clone(), ..Default::default() }];
         let commands = [
             Start(v1::FetchStreamStart { format: 1, ..Default::default() }),
-            Assign(v1::FetchStreamAssign { partitions }),
+            Assign(v1::FetchStreamAssign { partitions, ..Default::default() }),
         ];
         let requests = commands.map(|command| v1::FetchStreamRequest { command: Some(command) });
         let answers = consumer(&cluster, token).fetch_stream(open_stream(requests.into())).await.unwrap();

@@ -53,7 +53,9 @@ async fn a_stream_continues_after_deleted_records_and_in_a_recreated_topic() {
     let topic_id = bytes::Bytes::copy_from_slice(&old.0);
     let partition =
         v1::FetchStreamPartition { topic: "t".into(), topic_id: topic_id.clone(), ..Default::default() };
-    stream.send(Command::Assign(v1::FetchStreamAssign { partitions: vec![partition] })).await;
+    stream
+        .send(Command::Assign(v1::FetchStreamAssign { partitions: vec![partition], ..Default::default() }))
+        .await;
     assert_eq!(stream.data().await.error.unwrap().code(), v1::ErrorCode::UnknownTopic);
     let partition = v1::FetchPartition { topic: "t".into(), topic_id, ..Default::default() };
     let request = v1::FetchRequest { partitions: vec![partition], ..Default::default() };

@@ -174,7 +174,11 @@ impl Stream {
     pub async fn assign(&mut self, topic: &str, partition: i32, offset: i64, tag: u64) {
         let topic = topic.into();
         let partition = v1::FetchStreamPartition { topic, partition, offset, tag, ..Default::default() };
-        self.send(Command::Assign(v1::FetchStreamAssign { partitions: vec![partition] })).await;
+        self.send(Command::Assign(v1::FetchStreamAssign {
+            partitions: vec![partition],
+            ..Default::default()
+        }))
+        .await;
     }
 
     pub async fn credit(&mut self, bytes: u64, records: Option<u64>) {
@@ -610,4 +614,30 @@ async fn an_error_does_not_wait_for_other_partitions_data() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(next_offset < batches, "it came behind all the data");
+}
+
+/// The runtime has one thread, which a read must not block.
+#[tokio::test]
+async fn a_read_that_waits_for_the_disk_holds_up_no_other() {
+    let cluster = Cluster::start().await;
+    cluster.topic("t", 2, &[]).await;
+    fill(&cluster, "t", 0, &["slow"]).await;
+    fill(&cluster, "t", 1, &["quick"]).await;
+    cluster.storage.close_gate_for_reads("t-0");
+    let fetch = |partitions| {
+        let (mut consumer, request) =
+            (cluster.consumer(), v1::FetchRequest { partitions, max_wait_ms: Some(0), ..Default::default() });
+        async move { consumer.fetch(request).await.unwrap().into_inner().partitions }
+    };
+    let slow = tokio::spawn(fetch(vec![partition("t", 0, 0)]));
+    let both = fetch(vec![partition("t", 0, 0), partition("t", 1, 0)]).await;
+    assert_eq!(Vec::from_iter(both.iter().flat_map(values)), ["quick"]);
+    let request =
+        v1::TailRequest { topic: "t".into(), start: v1::TailStart::Earliest as i32, ..Default::default() };
+    let mut tail = cluster.consumer().tail(request).await.unwrap().into_inner();
+    assert_eq!(tail.message().await.unwrap().unwrap().partition, 1);
+    assert!(!slow.is_finished(), "an answer is not empty only because the disk is slow");
+    cluster.storage.open_gate();
+    assert_eq!(values(&slow.await.unwrap()[0]), ["slow"]);
+    assert_eq!(tail.message().await.unwrap().unwrap().partition, 0);
 }

@@ -424,7 +424,8 @@ impl FetchStream {
     async fn assign(&self, partition: i32, offset: i64, tag: u64) {
         let topic = "t".into();
         let wanted = v1::FetchStreamPartition { topic, partition, offset, tag, ..Default::default() };
-        self.send(Command::Assign(v1::FetchStreamAssign { partitions: vec![wanted] })).await;
+        self.send(Command::Assign(v1::FetchStreamAssign { partitions: vec![wanted], ..Default::default() }))
+            .await;
     }
 
     async fn allow(&self, bytes: u64) {

@@ -16,6 +16,8 @@ struct Gate {
     closed: Mutex<bool>,
     opened: Condvar,
     lists: Mutex<bool>,
+    /// The folder whose segments are read only through the gate.
+    reads: Mutex<Option<String>>,
 }
 
 impl Gate {
@@ -42,6 +44,12 @@ impl GatedStorage {
         self.close_gate();
     }
 
+    /// Like [`close_gate`](GatedStorage::close_gate), and reads of this partition's segments wait too.
+    pub fn close_gate_for_reads(&self, partition: &str) {
+        *self.gate.reads.lock().unwrap() = Some(partition.to_owned());
+        self.close_gate();
+    }
+
     pub fn open_gate(&self) {
         *self.gate.lists.lock().unwrap() = false;
         *self.gate.closed.lock().unwrap() = false;
@@ -53,6 +61,7 @@ impl GatedStorage {
 struct GatedFile {
     inner: Arc<dyn LogFile>,
     gate: Option<Arc<Gate>>,
+    path: std::path::PathBuf,
 }
 
 impl LogFile for GatedFile {
@@ -60,6 +69,14 @@ impl LogFile for GatedFile {
         self.inner.len()
     }
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let is_slow = |gate: &&Arc<Gate>| {
+            gate.reads
+                .lock()
+                .unwrap()
+                .as_ref()
+                .is_some_and(|folder| self.path.parent().unwrap().ends_with(folder))
+        };
+        self.gate.as_ref().filter(is_slow).inspect(|gate| gate.pass());
         self.inner.read_at(buf, offset)
     }
     fn write_all_at(&self, bufs: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
@@ -104,7 +121,7 @@ impl Storage for GatedStorage {
         let has_records =
             path.extension().is_some_and(|extension| extension == "log" || extension == "journal");
         let gate = has_records.then(|| Arc::clone(&self.gate));
-        Ok(Arc::new(GatedFile { inner: self.sim.open(path, mode)?, gate }))
+        Ok(Arc::new(GatedFile { inner: self.sim.open(path, mode)?, gate, path: path.to_owned() }))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.sim.rename(from, to)

@@ -248,3 +248,15 @@ async fn a_flush_interval_shorter_than_housekeeping_is_observed() {
     };
     tokio::time::timeout(TEST_TIMEOUT, flushed).await.unwrap();
 }
+
+#[tokio::test]
+async fn writes_wait_while_too_many_bytes_are_not_synced() {
+    let cluster = Cluster::start_with(|config| config.max_unsynced_bytes = 10_000).await;
+    cluster.topic("t", 1, &[("write.caching", "true")]).await;
+    let large = || produce_batch("t", 0, batch(&[&"x".repeat(10_000)]), v1::Acks::All);
+    cluster.storage.close_gate();
+    cluster.produce(large()).await.unwrap();
+    assert_eq!(code(cluster.produce(large()).await), ErrorCode::Throttled);
+    cluster.storage.open_gate();
+    assert_eq!(cluster.produce(large()).await.unwrap().results[0].base_offset, 1);
+}

@@ -309,9 +309,9 @@ pub struct MemberArgs {
     /// Id of the member [default: a unique id]
     #[arg(long, env = "THALWEG_MEMBER_ID", value_name = "M", requires = "group")]
     pub member_id: Option<String>,
-    /// Rack or zone of the member. If assignments are equally good otherwise, the member gets partitions
-    /// whose leader is in the same rack
-    #[arg(long, env = "THALWEG_RACK", value_name = "RACK", requires = "group")]
+    /// Rack or zone of this program. It reads from in-sync replicas in that rack. If assignments are equally good
+    /// otherwise, a member of a group gets partitions whose leader is there
+    #[arg(long, env = "THALWEG_RACK", value_name = "RACK")]
     pub rack: Option<String>,
     /// How partitions are assigned to members: uniform, range or roundrobin. The group uses the assignor that
     /// most members name

@@ -364,6 +364,10 @@ pub struct BrokerArgs {
     /// no checks
     #[arg(long, env = "THALWEG_SCAN_RATE", value_name = "BYTES", default_value_t = broker::DEFAULT_SCAN_RATE, value_parser = parse_bytes)]
     pub scan_rate: u64,
+    /// Most bytes of records that are not on disk yet, for example 256MiB. From half of it on, producers and
+    /// replication are slowed down to the speed of the disks
+    #[arg(long, env = "THALWEG_MAX_UNSYNCED_BYTES", value_name = "BYTES", default_value_t = broker::DEFAULT_MAX_UNSYNCED_BYTES, value_parser = parse_bytes)]
+    pub max_unsynced_bytes: u64,
     /// Session timeout of brokers. Set the same value as --broker-session of the controllers
     #[arg(long, env = "THALWEG_BROKER_SESSION", value_name = "TIME", default_value = "9s", value_parser = parse_duration)]
     pub broker_session: Duration,

@@ -11,7 +11,7 @@ mod topics;
 
 use crate::args::records::{ConsumeArgs, Formatter};
 use crate::callers_span::callers_span;
-use crate::connect::{connect, refused};
+use crate::connect::{connect_in_rack, refused};
 use crate::error::CliError;
 use crate::global::Global;
 use crate::signals::{exit_on_second_signal, stop_signal};
@@ -28,7 +28,7 @@ pub async fn run(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
 }
 
 async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
-    let client = connect(global).await?;
+    let client = connect_in_rack(global, args.member.rack.clone()).await?;
     for topic in &args.topics {
         check_topic(&client, topic, &args).await?;
     }

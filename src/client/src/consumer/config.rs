@@ -36,7 +36,8 @@ pub struct ConsumerConfig {
     /// group uses the assignor that most members prefer (`group.remote.assignor`). Default: none, which
     /// counts as `uniform`.
     pub assignor: Option<String>,
-    /// The member's rack or zone, for assignors that use it (`client.rack`). Default: none.
+    /// The member's rack or zone (`client.rack`). It reads from replicas in that rack, and assignors use it. Default:
+    /// that of the client.
     pub rack: Option<String>,
     /// The group removes the member after this time without a heartbeat (`session.timeout.ms`): 1 s to 30
     /// min, or zero for the default of the cluster's coordinators, which is 45 s unless they are configured

@@ -199,7 +199,8 @@ impl Consumer {
             rebalance_timeout: config.max_poll_interval,
         });
         let shared = Arc::new(Shared::new());
-        let reader = PartitionReader::new(client.clone(), config.reader())?;
+        let rack = config.rack.as_ref().or(client.config().rack.as_ref()).map(|rack| Arc::from(&**rack));
+        let reader = PartitionReader::new(client.clone(), config.reader(), rack)?;
         let (commits, durable) = CommitLane::open(
             client.clone(),
             Arc::clone(&identity),
@@ -285,7 +286,7 @@ impl Consumer {
         let subscription = Subscription {
             topics,
             pattern,
-            rack: self.config.rack.as_deref().map(Arc::from),
+            rack: self.config.rack.as_deref().or(self.client.config().rack.as_deref()).map(Arc::from),
             assignor: self.config.assignor.clone(),
             reader: None,
         };

@@ -1,4 +1,4 @@
-//! The partitions of a reader, their positions, and what to do with received data. Pure: no clock, no
+//! The partitions of a reader, their positions, and what to do with received data. It does not use the
 //! network.
 
 use super::chunk::{Chunk, ChunkTopic};
@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::follower_reads::STAY_AT_LEADER;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
@@ -72,6 +73,21 @@ struct Assignment {
     failure: Option<Arc<str>>,
     /// Until this time the last failure counts although the stream is open.
     doubt_until: Option<Instant>,
+    /// Whether the endpoint was chosen as a follower.
+    is_at_follower: bool,
+    /// Until this time the partition is read from its leader, because a follower has not served it.
+    at_leader_until: Option<Instant>,
+}
+
+impl Assignment {
+    /// Returns whether the partition was read from a follower. If so, it goes to the leader for a while.
+    fn leave_follower(&mut self) -> bool {
+        let was_at_follower = std::mem::take(&mut self.is_at_follower);
+        if was_at_follower {
+            self.at_leader_until = Some(Instant::now() + STAY_AT_LEADER);
+        }
+        was_at_follower
+    }
 }
 
 /// The partitions of one reader.
@@ -79,6 +95,8 @@ struct Assignment {
 pub(super) struct Assignments {
     partitions: HashMap<Key, Assignment>,
     last_tag: u64,
+    /// If false, no leader is being searched. So an idle reader need not look at all its partitions.
+    may_search: bool,
 }
 
 /// The position of a partition has moved without records.
@@ -129,8 +147,11 @@ impl Assignments {
             failing_since: None,
             failure: None,
             doubt_until: None,
+            is_at_follower: false,
+            at_leader_until: None,
         };
         self.partitions.insert(key, assignment);
+        self.may_search = true;
     }
 
     /// The id of the topic that is read under this name, if known.
@@ -175,6 +196,7 @@ impl Assignments {
             && matches!(assignment.stage, Stage::Parked)
         {
             assignment.stage = Stage::Searching(SearchMode::Cached);
+            self.may_search = true;
         }
     }
 
@@ -184,6 +206,7 @@ impl Assignments {
             && !matches!(assignment.stage, Stage::Parked)
         {
             assignment.stage = Stage::Searching(mode);
+            self.may_search = true;
             assignment.tag = 0;
         }
     }
@@ -228,12 +251,36 @@ impl Assignments {
     }
 
     /// The partitions whose leader is being searched, and how.
-    pub(super) fn wanted(&self) -> Vec<(Key, SearchMode)> {
+    pub(super) fn wanted(&mut self) -> Vec<(Key, SearchMode)> {
+        if !self.may_search {
+            return Vec::new();
+        }
         let searching = self.partitions.iter().filter_map(|(key, assignment)| match assignment.stage {
             Stage::Searching(mode) => Some((key.clone(), mode)),
             Stage::Reading(_) | Stage::Parked => None,
         });
-        searching.collect()
+        let searching = Vec::from_iter(searching);
+        self.may_search = !searching.is_empty();
+        searching
+    }
+
+    /// Whether a follower may serve the partition.
+    pub(super) fn may_use_follower(&self, key: &Key) -> bool {
+        self.partitions
+            .get(key)
+            .is_some_and(|at| at.at_leader_until.is_none_or(|until| until <= Instant::now()))
+    }
+
+    /// Notes whether the endpoint of the partition was chosen as a follower.
+    pub(super) fn set_at_follower(&mut self, key: &Key, is_at_follower: bool) {
+        if let Some(assignment) = self.partitions.get_mut(key) {
+            assignment.is_at_follower = is_at_follower;
+        }
+    }
+
+    /// Returns whether the partition was read from a follower. If so, it goes to the leader for a while.
+    pub(super) fn leave_follower(&mut self, key: &Key) -> bool {
+        self.partitions.get_mut(key).is_some_and(Assignment::leave_follower)
     }
 
     /// The partitions that are being read.
@@ -275,7 +322,7 @@ impl Assignments {
     /// Stops the current fetch, and returns its endpoint.
     pub(super) fn detach(&mut self, key: &Key) -> Option<Arc<str>> {
         let assignment = self.partitions.get_mut(key)?;
-        assignment.tag = 0;
+        (assignment.tag, self.may_search) = (0, true);
         match std::mem::replace(&mut assignment.stage, Stage::Searching(SearchMode::Cached)) {
             Stage::Reading(endpoint) => Some(endpoint),
             Stage::Searching(_) | Stage::Parked => None,
@@ -288,7 +335,9 @@ impl Assignments {
         let why: Arc<str> = Arc::from(format!("broker at {endpoint}: {why}"));
         for assignment in self.partitions.values_mut() {
             if matches!(&assignment.stage, Stage::Reading(at) if at == endpoint) {
+                assignment.leave_follower();
                 assignment.stage = Stage::Searching(SearchMode::Refresh);
+                self.may_search = true;
                 assignment.tag = 0;
                 assignment.failure = Some(Arc::clone(&why));
             }

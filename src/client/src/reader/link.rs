@@ -8,14 +8,12 @@ use crate::net::Purpose;
 use crate::proto::consumer_service_client::ConsumerServiceClient;
 use crate::proto::fetch_stream_request::Command;
 use crate::proto::{self, FetchStreamRequest, FetchStreamResponse, PartitionData};
-use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_core::{Offset, TopicId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::PollSender;
@@ -91,23 +89,12 @@ impl Link {
         matches!(self.state, State::Open(_))
     }
 
-    pub(super) fn assign(
-        &mut self,
-        key: &Key,
-        topic_id: Option<TopicId>,
-        offset: Offset,
-        tag: u64,
-        last_leader_epoch: Option<i32>,
-    ) {
-        let partition = proto::FetchStreamPartition {
-            topic: key.0.as_str().to_owned(),
-            partition: key.1.get(),
-            offset: offset.get(),
-            tag,
-            last_leader_epoch,
-            topic_id: topic_id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default(),
-        };
-        self.command(Command::Assign(proto::FetchStreamAssign { partitions: vec![partition] }));
+    /// Starts to read a partition. `rack` is that of the reader, and may be empty.
+    pub(super) fn assign(&mut self, partition: proto::FetchStreamPartition, rack: &str) {
+        self.command(Command::Assign(proto::FetchStreamAssign {
+            partitions: vec![partition],
+            rack: rack.to_owned(),
+        }));
     }
 
     pub(super) fn unassign(&mut self, key: &Key) {

@@ -1,4 +1,4 @@
-//! [`PartitionReader`]: reads partitions from their leaders, without a consumer group.
+//! [`PartitionReader`]: reads partitions from their leaders or from followers nearby, without a consumer group.
 
 mod assignments;
 mod changes;
@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use thalweg_core::backoff::Backoff;
+use thalweg_core::follower_reads::STAY_AT_LEADER;
 use thalweg_core::topic_changes::KnownTopic;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_proto::{ApiError, Detail};
@@ -96,7 +97,8 @@ impl Default for ReaderConfig {
     }
 }
 
-/// Reads any number of partitions, with one stream to each leader.
+/// Reads any number of partitions, with one stream to each leader. With a [rack](crate::ClientConfig::rack), it reads
+/// from the replicas in that rack.
 ///
 /// Each record from the start position on is returned once, and in order within its partition, even if
 /// streams break or leaders change. The caller keeps the positions: to continue after a restart, assign the
@@ -121,6 +123,7 @@ impl Default for ReaderConfig {
 pub struct PartitionReader {
     client: Client,
     config: ReaderConfig,
+    rack: Option<Arc<str>>,
     assignments: Assignments,
     links: HashMap<Arc<str>, Link>,
     /// Errors of partitions that the caller has not seen yet. At most one for each partition.
@@ -161,7 +164,11 @@ pub(crate) struct Reset {
 }
 
 impl PartitionReader {
-    pub(crate) fn new(client: Client, config: ReaderConfig) -> Result<PartitionReader, ClientError> {
+    pub(crate) fn new(
+        client: Client,
+        config: ReaderConfig,
+        rack: Option<Arc<str>>,
+    ) -> Result<PartitionReader, ClientError> {
         if config.credit_bytes == 0 {
             return Err(ConfigError::new(
                 "credit_bytes",
@@ -173,11 +180,15 @@ impl PartitionReader {
             let reason = format!("it must be between 1 and {MAX_CHUNK_BYTES}");
             return Err(ConfigError::new("max_chunk_bytes", reason).into());
         }
-        let leader_watch = LeaderWatch::new(client.config().metadata_max_age);
+        // A reader with a rack must notice soon when a follower there is in sync again, or is not any more.
+        let max_age = client.config().metadata_max_age;
+        let leader_watch =
+            LeaderWatch::new(if rack.is_some() { max_age.min(STAY_AT_LEADER / 2) } else { max_age });
         let backoff = Backoff::new(client.config().retry_backoff, client.config().retry_backoff_max);
         Ok(PartitionReader {
             client,
             config,
+            rack,
             assignments: Assignments::default(),
             links: HashMap::new(),
             errors: VecDeque::new(),
@@ -392,6 +403,7 @@ impl PartitionReader {
                                 if self.assignments.failing_for(&key, Instant::now()) < REPAIR_WITHIN =>
                             {
                                 self.release(key.clone());
+                                self.assignments.leave_follower(&key);
                                 self.assignments.failed(&key, error.to_string());
                                 self.assignments.search(&key, SearchMode::Cached);
                                 self.pause_search();
@@ -421,6 +433,12 @@ impl PartitionReader {
 
     /// Handles a leader's error for a partition. The leader has stopped sending the partition.
     fn refused(&mut self, key: &Key, error: ApiError) {
+        // If a broker has forwarded the stream, the error is the leader's.
+        let is_about_follower = matches!(error.code, ErrorCode::NotLeader | ErrorCode::LeaderNotAvailable);
+        if is_about_follower && self.assignments.leave_follower(key) {
+            self.assignments.search(key, SearchMode::Cached);
+            return;
+        }
         match (error.code, &error.detail) {
             // Records that were read are lost, and the log has other records in their place. With an
             // `offset_reset`, continue with those, so that none is missed.

@@ -7,7 +7,7 @@ use super::{PartitionReader, Reset};
 use crate::admin::resolve;
 use crate::client::{Client, unknown_partition};
 use crate::metadata::Leader;
-use crate::{ClientError, Isolation, Start};
+use crate::{ClientError, Isolation, Start, proto};
 use std::collections::HashSet;
 use std::future::Future;
 use std::pin::Pin;
@@ -88,7 +88,9 @@ impl PartitionReader {
 
     /// Starts to read a partition from its leader.
     fn attach(&mut self, key: &Key, found: Found) {
-        let Found { leader: Leader { endpoint, .. }, place } = found;
+        let Found { leader, place } = found;
+        let follower = self.follower(key);
+        let (accepts_follower, endpoint) = (follower.is_some(), follower.unwrap_or(leader.endpoint));
         let Some((offset, tag)) = self.assignments.attach(key, &endpoint, &place) else { return };
         if place.reset == Some(offset) {
             let new_topic = place.topic.filter(|_| place.is_recreated());
@@ -101,16 +103,33 @@ impl PartitionReader {
             .links
             .entry(Arc::clone(&endpoint))
             .or_insert_with(|| Link::open(&self.client, &endpoint, &self.config));
-        link.assign(key, place.topic, offset, tag, self.assignments.epoch(key));
+        self.assignments.set_at_follower(key, accepts_follower);
+        let partition = proto::FetchStreamPartition {
+            topic: key.0.as_str().to_owned(),
+            partition: key.1.get(),
+            offset: offset.get(),
+            tag,
+            last_leader_epoch: self.assignments.epoch(key),
+            topic_id: place.topic.map(|id| id.0.to_vec().into()).unwrap_or_default(),
+            accepts_follower,
+        };
+        link.assign(partition, self.rack.as_deref().unwrap_or_default());
     }
 
-    /// Moves partitions that are not read from their leader to the leader. Returns whether there was a check.
+    /// The endpoint of the follower from which to read a partition. `None`: read from the leader.
+    fn follower(&self, key: &Key) -> Option<Arc<str>> {
+        let rack = self.rack.as_deref().filter(|_| self.assignments.may_use_follower(key))?;
+        self.client.cache().follower_in(rack, key.0.as_str(), key.1)
+    }
+
+    /// Moves partitions that are not read from their leader or nearest follower there. Returns whether there was a check.
     pub(super) fn poll_leader_watch(&mut self, cx: &mut Context<'_>) -> bool {
         let PartitionReader { leader_watch, assignments, client, .. } = self;
         let Poll::Ready(found) = leader_watch.poll(cx, client, || assignments.read()) else { return false };
         for (key, leader) in found {
-            if self.assignments.is_read_elsewhere(&key, &leader.endpoint) {
-                tracing::info!(topic = %key.0, partition = %key.1, leader = %leader.endpoint, "another broker leads");
+            let endpoint = self.follower(&key).unwrap_or(leader.endpoint);
+            if self.assignments.is_read_elsewhere(&key, &endpoint) {
+                tracing::info!(topic = %key.0, partition = %key.1, %endpoint, "reading from another broker");
                 self.release(key);
                 self.search_at(Instant::now());
             }

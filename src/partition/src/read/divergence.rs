@@ -19,16 +19,16 @@ use thalweg_proto::ApiError;
 /// Checks that the log has the records that a reader has read. The reader continues at `offset`, and the last
 /// record that it has read is of `last_epoch`.
 pub fn check(partition: &Partition, offset: Offset, last_epoch: Option<i32>) -> Result<(), ApiError> {
-    let leading = || partition.leading().map(|role| role.leader_epoch);
-    let (Some(last), Some(own)) = (last_epoch.map(LeaderEpoch), leading()) else { return Ok(()) };
+    let own = partition.role().leader_epoch;
+    let Some(last) = last_epoch.map(LeaderEpoch) else { return Ok(()) };
     if last <= LeaderEpoch::NONE || last >= own {
         return Ok(());
     }
     let log = partition.log();
     let Some((_, end)) = log.epoch_end_offset(last) else { return Ok(()) };
     let parted_at = end.max(log.log_start_offset());
-    // If this broker follows by now, it may have truncated its log.
-    if parted_at >= offset || leading() != Some(own) {
+    // In a later epoch, this broker may have truncated its log.
+    if parted_at >= offset || partition.role().leader_epoch != own {
         return Ok(());
     }
     Err(errors::log_diverged(offset, log.log_start_offset(), log.high_watermark(), parted_at))

@@ -17,6 +17,7 @@ use crate::errors;
 use crate::recovery::PreviousMetadata;
 use crate::topic_settings::{TopicSettings, log_config};
 use crate::trace::Tracing;
+use crate::write_pace::WritePace;
 use arc_swap::ArcSwap;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -53,6 +54,7 @@ pub struct ReplicaManager {
     tracing: Tracing,
     catch_up: Arc<CatchUpCounts>,
     unreachable: Arc<Unreachable>,
+    pace: WritePace,
 }
 
 /// What this broker has of a partition.
@@ -90,12 +92,25 @@ impl ReplicaManager {
             tracing: Tracing::of_process(env!("CARGO_PKG_NAME")),
             catch_up: Arc::default(),
             unreachable: Arc::default(),
+            pace: WritePace::default(),
         }
     }
 
     /// The logs.
     pub fn logs(&self) -> &Arc<LogManager> {
         &self.logs
+    }
+
+    /// How long to wait before asking again whether records may be appended. Zero unless too many bytes are not synced.
+    pub fn write_pause(&self) -> std::time::Duration {
+        self.pace.pause(self.logs.unsynced())
+    }
+
+    /// Waits until [`write_pause`](Self::write_pause) is zero.
+    pub async fn room_on_disks(&self) {
+        while let Some(pause) = Some(self.write_pause()).filter(|pause| !pause.is_zero()) {
+            tokio::time::sleep(pause).await;
+        }
     }
 
     /// The tracer that the process had when this manager was created.

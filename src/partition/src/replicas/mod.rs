@@ -3,6 +3,7 @@
 mod assignment;
 mod hand_over_requests;
 mod isr_checks;
+mod leader_contact;
 pub mod leader_state;
 mod manager;
 mod partition;
@@ -16,6 +17,7 @@ mod waiter;
 pub use assignment::{Assignment, Assignments, Target};
 pub use hand_over_requests::{HandOver, HandOverReason, HandOverRequests};
 pub use isr_checks::IsrChecks;
+pub use leader_contact::LeaderContact;
 pub use manager::{Lookup, ReplicaManager};
 pub use partition::{FollowersLog, Partition, Registration};
 pub use role::{IsrProposal, Role};

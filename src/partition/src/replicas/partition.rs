@@ -9,6 +9,7 @@
 //!   fsync ──────────┘
 //! ```
 
+use super::leader_contact::LeaderContact;
 use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
 use super::waiter::{Slot, Slots, Waiter};
@@ -57,6 +58,8 @@ pub struct Partition {
     resigned_for_uncommitted: AtomicBool,
     /// Why this replica takes no records as a follower; empty if it takes them.
     paused: ArcSwapOption<String>,
+    /// Set while this follower has the high watermark of the leader in that epoch.
+    in_step: ArcSwapOption<(LeaderEpoch, Arc<LeaderContact>)>,
     waiters: Slots,
     followers: Slots,
     traffic: Traffic,
@@ -86,6 +89,7 @@ impl Partition {
             retired: AtomicBool::new(false),
             resigned_for_uncommitted: AtomicBool::new(false),
             paused: ArcSwapOption::empty(),
+            in_step: ArcSwapOption::empty(),
             waiters: Slots::default(),
             followers: Slots::default(),
             traffic: Traffic::default(),
@@ -145,6 +149,29 @@ impl Partition {
         let role = self.role.load();
         let another = role.leader != self.me && role.leader != BrokerId::NONE;
         (another && !self.is_retired()).then_some(role)
+    }
+
+    /// The leader's epoch and the contact with it, if this follower may serve readers: it has all committed records,
+    /// none is damaged, and the leader answers.
+    pub fn serving_as_follower(&self) -> Option<(LeaderEpoch, Arc<LeaderContact>)> {
+        let in_step = self.in_step.load();
+        let (epoch, contact) = in_step.as_deref()?;
+        let is_fit = self.following().is_some_and(|role| role.leader_epoch == *epoch)
+            && self.paused.load().is_none()
+            && self.log.may_lead()
+            && !self.log.has_damage()
+            && contact.is_live();
+        is_fit.then(|| (*epoch, Arc::clone(contact)))
+    }
+
+    /// Says whether this follower has the high watermark of its leader, and wakes its readers.
+    pub(crate) fn set_in_step(&self, with: Option<(LeaderEpoch, &Arc<LeaderContact>)>) {
+        let key = |epoch: LeaderEpoch, contact: &Arc<LeaderContact>| (epoch, Arc::as_ptr(contact));
+        let known = self.in_step.load().as_deref().map(|(epoch, contact)| key(*epoch, contact));
+        if known != with.map(|(epoch, contact)| key(epoch, contact)) {
+            self.in_step.store(with.map(|(epoch, contact)| Arc::new((epoch, Arc::clone(contact)))));
+        }
+        self.waiters.mark_all();
     }
 
     /// Whether the topic was deleted, or the replica was moved to another broker.
@@ -267,7 +294,7 @@ impl Partition {
 
     /// Call this on a follower after each message from the leader, with or without batches. It raises the
     /// high watermark, up to the log end. Then it requests a flush, unless the topic has write caching. After
-    /// the flush all [registered](Partition::register) slots are marked.
+    /// the flush the slots [for replication](Partition::register_follower) are marked.
     pub fn followed(&self, leaders_high_watermark: Offset) {
         let leader = self.leader();
         // If this broker leads by now, the high watermark of the earlier leader is outdated.
@@ -343,7 +370,12 @@ impl Partition {
     /// Whether this broker was just elected and does not know the high watermark yet. An earlier leader may
     /// have reported a higher one (catalogue 6).
     pub fn is_high_watermark_unknown(&self) -> bool {
-        self.log.high_watermark().get() < self.epoch_start.load(Ordering::Acquire)
+        self.log.high_watermark() < self.epoch_start()
+    }
+
+    /// Where the log ended when this broker began to lead; 0 while it does not lead.
+    pub(crate) fn epoch_start(&self) -> Offset {
+        Offset(self.epoch_start.load(Ordering::Acquire))
     }
 
     /// Marks `slot` whenever the partition changes, until the registration is dropped.
@@ -352,7 +384,8 @@ impl Partition {
         Registration { partition: Arc::clone(self), slot, follower: false }
     }
 
-    /// Marks `slot` after each append and each change of the role, but not when the high watermark moves.
+    /// For replication. Marks `slot` after each change of the role, each append as the leader, and each flush as a
+    /// follower. Does not mark it when the high watermark moves.
     pub fn register_follower(self: &Arc<Partition>, slot: Arc<Slot>) -> Registration {
         self.followers.add(Arc::clone(&slot));
         Registration { partition: Arc::clone(self), slot, follower: true }
@@ -498,8 +531,9 @@ impl Partition {
             || last_stable_moved
             || (isr_flushed_moved && !self.role.load().settings.write_caching)
         {
-            self.waiters.mark_all();
+            // Followers first: a producer may read at one as soon as it has its answer.
             self.followers.mark_requested();
+            self.waiters.mark_all();
         }
         if self.traces.has_batches() {
             self.update_traces(state);
@@ -511,8 +545,8 @@ impl FlushListener for Partition {
     fn flushed(&self, _up_to: Offset) {
         match &*self.leader() {
             Some(state) => self.advance(state),
-            // The follower reports the flush to its leader.
-            None => self.waiters.mark_all(),
+            // The follower reports the flush to its leader. The last stable offset may have moved too.
+            None => self.mark_everyone(),
         }
     }
 

@@ -1,17 +1,21 @@
 //! Clients with Kafka's protocol: idempotent producers with several batches in flight, readers that leave out
-//! aborted records themselves, and members of a group. They act as the Java client does.
+//! aborted records themselves, and members of a group. They act as the Java client does, with fetch sessions
+//! and reads from followers.
 
 mod group;
 
 use super::read::View;
-use super::{decode, encode};
+use super::{decode, encode, rack};
 use crate::checker::{Partition, Poll, Promise, Value};
 use crate::credentials::ADMIN_TOKEN;
 use crate::dice::Dice;
 use crate::net;
 use crate::run_state::{Phase, RunState, partitions};
+use kafka_wire::fetch_request::FetchTopic;
 use kafka_wire::fetch_response::PartitionData;
-use kafka_wire::{InitProducerIdRequest, MetadataRequest, ProduceRequest, RequestResponsePair};
+use kafka_wire::{
+    InitProducerIdRequest, MetadataRequest, MetadataResponse, ProduceRequest, RequestResponsePair,
+};
 use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -57,6 +61,10 @@ pub(super) struct Client {
     dice: Dice,
     brokers: Vec<String>,
     connection: Option<KafkaConnection<turmoil::net::TcpStream>>,
+    /// Empty if the client reads only from leaders.
+    rack: String,
+    /// The connection's fetch session: its id, its next epoch, and what it reads.
+    session: Option<(i32, i32, FetchTopic)>,
 }
 
 /// A partition with its topic and index.
@@ -64,9 +72,12 @@ type Place = (Partition, &'static str, i32);
 
 impl Client {
     pub(super) fn new(run_state: &Rc<RunState>, brokers: &[String]) -> Client {
+        let mut dice = run_state.dice();
         Client {
             run_state: Rc::clone(run_state),
-            dice: run_state.dice(),
+            rack: if dice.chance(75) { rack(dice.next()) } else { String::new() },
+            session: None,
+            dice,
             brokers: brokers.to_vec(),
             connection: None,
         }
@@ -82,7 +93,7 @@ impl Client {
         let mut connection = KafkaConnection::new(stream);
         let code = timeout(PATIENCE, connection.log_in("admin", ADMIN_TOKEN)).await.ok()?.ok()?;
         assert_eq!(code, 0, "a client gives up after a refused login");
-        self.connection = Some(connection);
+        (self.connection, self.session) = (Some(connection), None);
         Some(())
     }
 
@@ -104,12 +115,20 @@ impl Client {
 
     /// Connects to the leader of a partition.
     pub(super) async fn find_leader(&mut self, topic: &str, index: i32) -> Option<()> {
+        self.find_broker(|answer| {
+            let topic = answer.topics.iter().find(|found| found.name.as_deref() == Some(topic))?;
+            Some(topic.partitions.iter().find(|partition| partition.partition_index == index)?.leader_id)
+        })
+        .await
+    }
+
+    /// Connects to the broker that `choose` finds in the metadata.
+    async fn find_broker(&mut self, choose: impl FnOnce(&MetadataResponse) -> Option<i32>) -> Option<()> {
         self.connection = None;
         let answer = self.call(12, &kafka_message!(MetadataRequest { topics: None })).await?;
         self.connection = None;
-        let topic = answer.topics.iter().find(|found| found.name.as_deref() == Some(topic))?;
-        let leader = topic.partitions.iter().find(|partition| partition.partition_index == index)?.leader_id;
-        let broker = answer.brokers.iter().find(|broker| broker.node_id == leader)?;
+        let id = choose(&answer)?;
+        let broker = answer.brokers.iter().find(|broker| broker.node_id == id)?;
         self.connect(format!("{}:{}", broker.host, broker.port)).await
     }
 
@@ -212,7 +231,25 @@ impl Client {
         let mut request = kafka::fetch_request(place.1, place.2, *position);
         request.isolation_level = i8::from(view == View::Committed);
         request.topics[0].partitions[0].partition_max_bytes = *self.dice.pick(&[1, 2_000, 1 << 20]);
-        let data = self.call(12, &request).await?.responses.remove(0).partitions.remove(0);
+        request.rack_id = self.rack.as_str().into();
+        let wanted = request.topics[0].clone();
+        let is_same =
+            |known: &FetchTopic| known.topic == wanted.topic && known.partitions[0].partition == place.2;
+        if let Some((id, epoch, known)) = self.session.take().filter(|(.., known)| is_same(known)) {
+            (request.session_id, request.session_epoch) = (id, epoch);
+            request
+                .topics
+                .retain(|topic| topic.partitions[0].fetch_offset != known.partitions[0].fetch_offset);
+        }
+        let mut answer = self.call(12, &request).await?;
+        assert_eq!(answer.error_code, 0, "the broker has lost a session");
+        self.session = Some((answer.session_id, request.session_epoch + 1, wanted));
+        let Some(mut topic) = answer.responses.pop() else { return Some(Vec::new()) };
+        let data = topic.partitions.remove(0);
+        if data.error_code == 0 && data.preferred_read_replica >= 0 {
+            self.find_broker(|_| Some(data.preferred_read_replica)).await?;
+            return Some(Vec::new());
+        }
         if data.error_code != 0 {
             assert!(
                 [1, 3, 6, 56, 78].contains(&data.error_code),

@@ -159,6 +159,7 @@ impl Polling<'_> {
             // decoded.
             format: v1::RecordFormat::Batches as i32,
             routing: v1::Routing::AnyBroker as i32,
+            rack: String::new(),
         })
     }
 

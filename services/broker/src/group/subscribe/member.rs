@@ -280,6 +280,7 @@ fn partition_at(
     epoch: Option<i32>,
 ) -> v1::FetchStreamPartition {
     v1::FetchStreamPartition {
+        accepts_follower: false,
         topic: topic.to_owned(),
         partition: at.partition.get(),
         offset,

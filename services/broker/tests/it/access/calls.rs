@@ -328,6 +328,7 @@ pub fn all(name: &str) -> Vec<Call> {
     ));
     let start = v1::FetchStreamStart { format: 1, ..Default::default() };
     let assign = v1::FetchStreamAssign {
+        rack: String::new(),
         partitions: vec![v1::FetchStreamPartition { topic: name(), ..Default::default() }],
     };
     let commands =

@@ -57,7 +57,7 @@ async fn s08_streams_of_producers_readers_and_members_end() {
         let partitions = vec![v1::FetchStreamPartition { topic: "t".into(), ..Default::default() }];
         let commands = [
             Start(v1::FetchStreamStart { format: 1, ..Default::default() }),
-            Assign(v1::FetchStreamAssign { partitions }),
+            Assign(v1::FetchStreamAssign { partitions, ..Default::default() }),
             v1::fetch_stream_request::Command::Credit(v1::FetchStreamCredit {
                 bytes: 1 << 30,
                 records: None,

@@ -88,7 +88,6 @@ fn config(group: &str, args: &ConsumeArgs, shared: &Arc<SharedState>) -> Consume
     config.member_id = member.member_id.clone();
     config.instance_id = member.instance_id.clone();
     config.assignor = member.assignor.clone();
-    config.rack = member.rack.clone();
     config.session_timeout = member.session_timeout_ms.map(Duration::from_millis).unwrap_or_default();
     config.max_poll_interval = Duration::from_millis(member.max_poll_interval_ms);
     config.offset_reset = match (member.auto_offset_reset, args.from_beginning) {

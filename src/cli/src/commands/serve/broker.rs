@@ -143,6 +143,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         access,
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,
+        max_unsynced_bytes: args.max_unsynced_bytes,
         drop_damaged_records: args.repair.drop_damaged_records,
         intervals: BrokerIntervals {
             session: args.broker_session,

@@ -3,8 +3,9 @@
 
 use super::inbound::Received;
 use super::stream_state::{AppendedBatches, Failure, Repair};
-use crate::replicas::Partition;
+use crate::replicas::{LeaderContact, Partition};
 use bytes::Bytes;
+use std::sync::Arc;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{AppendError, Log, ReadError, StorageError};
@@ -14,6 +15,7 @@ pub fn apply(
     partition: &Partition,
     epoch: LeaderEpoch,
     received: &Received,
+    contact: &Arc<LeaderContact>,
     now: Timestamp,
 ) -> Result<Option<AppendedBatches>, AppendError> {
     let (log, news, bytes) = (partition.log(), &received.news, received.bytes());
@@ -36,6 +38,11 @@ pub fn apply(
         partition.followed(Offset(news.high_watermark));
         log.note_leaders_end(Offset(news.high_watermark));
         log.raise_log_start(Offset(news.log_start_offset));
+        // The own high watermark is lower if committed records are missing here.
+        let is_in_step = log.high_watermark().get() == news.high_watermark
+            && !news.is_high_watermark_unknown
+            && news.end.is_none();
+        partition.set_in_step(is_in_step.then_some((epoch, contact)));
     }
     Ok(took)
 }

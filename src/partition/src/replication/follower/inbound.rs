@@ -32,8 +32,18 @@ const MAX_MESSAGE_BYTES: usize = 128 << 20;
 const MAX_OTHER_BYTES: usize = 1 << 20;
 /// `ReplicateResponse.partitions`: field 1, length-delimited.
 const KEY_PARTITIONS: u64 = (1 << 3) | 2;
+/// `ReplicateResponse.ping`: field 2, a varint.
+const KEY_PING: u64 = 2 << 3;
 /// `PartitionNews.record_batches`: field 5, length-delimited.
 const KEY_BATCHES: u64 = (5 << 3) | 2;
+
+/// A message of a leader.
+#[derive(Debug, Default)]
+pub(super) struct LeaderMessage {
+    pub partitions: Vec<Received>,
+    /// The ping that it answers, or 0.
+    pub ping: u64,
+}
 
 /// A message about one partition.
 #[derive(Debug, Default, PartialEq)]
@@ -122,7 +132,7 @@ impl Inbound {
         Ok(Some(self.buffered.split_to(length)?))
     }
 
-    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Vec<Received>, Status>>> {
+    fn poll_message(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<LeaderMessage, Status>>> {
         loop {
             if let Some(message) = self.next_complete()? {
                 return Poll::Ready(Some(decode(message)));
@@ -149,7 +159,7 @@ impl Inbound {
 }
 
 impl Stream for Inbound {
-    type Item = Result<Vec<Received>, Status>;
+    type Item = Result<LeaderMessage, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let message = ready!(self.poll_message(context));
@@ -162,9 +172,9 @@ impl Stream for Inbound {
     }
 }
 
-/// Decodes the partitions of a message.
-fn decode(mut message: Rope) -> Result<Vec<Received>, Status> {
-    let mut all = Vec::new();
+/// Decodes a message.
+fn decode(mut message: Rope) -> Result<LeaderMessage, Status> {
+    let (mut all, mut ping) = (Vec::new(), 0);
     while message.len > 0 {
         match message.varint()? {
             KEY_PARTITIONS => {
@@ -174,13 +184,14 @@ fn decode(mut message: Rope) -> Result<Vec<Received>, Status> {
                 let length = message.length()?;
                 all.push(partition(message.split_to(length)?)?);
             }
-            // Field number 0 is invalid, and field 1 must be length-delimited.
-            key if key >> 3 <= 1 || key > u64::from(u32::MAX) => return Err(malformed("a key is wrong")),
+            KEY_PING => ping = message.varint()?,
+            // Field number 0 is invalid, and the known fields have one type.
+            key if key >> 3 <= 2 || key > u64::from(u32::MAX) => return Err(malformed("a key is wrong")),
             // A field of a newer version.
             key => message.copy_value(key, &mut BytesMut::new())?,
         }
     }
-    Ok(all)
+    Ok(LeaderMessage { partitions: all, ping })
 }
 
 fn partition(mut bytes: Rope) -> Result<Received, Status> {
@@ -355,11 +366,12 @@ mod tests {
         let end = Some(PartitionEnd { reason: Some(Reason::Error(error)) });
         vec![
             ReplicateResponse::default(),
-            ReplicateResponse { partitions: vec![news(1, 0)] },
+            ReplicateResponse { partitions: vec![news(1, 0)], ping: 0 },
             ReplicateResponse {
                 partitions: vec![news(2, 300), PartitionNews { end, ..news(3, 9) }, news(4, 1000)],
+                ping: 300,
             },
-            ReplicateResponse { partitions: vec![PartitionNews::default()] },
+            ReplicateResponse { partitions: vec![PartitionNews::default()], ping: 0 },
         ]
     }
 
@@ -373,12 +385,12 @@ mod tests {
         out
     }
 
-    fn whole(received: Vec<Received>) -> ReplicateResponse {
+    fn whole(LeaderMessage { partitions, ping }: LeaderMessage) -> ReplicateResponse {
         let gather = |Received { news, batches }| {
             assert!(news.record_batches.is_empty());
             PartitionNews { record_batches: batches.concat().into(), ..news }
         };
-        ReplicateResponse { partitions: received.into_iter().map(gather).collect() }
+        ReplicateResponse { partitions: partitions.into_iter().map(gather).collect(), ping }
     }
 
     fn read(mut inbound: Inbound) -> Result<Vec<ReplicateResponse>, Status> {
@@ -403,12 +415,13 @@ mod tests {
     fn batches_are_not_copied() {
         let message = ReplicateResponse {
             partitions: vec![PartitionNews { record_batches: vec![7; 100].into(), ..Default::default() }],
+            ping: 0,
         };
         let body = Bytes::from(framed(&[message.encode_to_vec()]));
         let addresses = body.as_ptr_range();
         let frames = stream::iter([Frame::data(body.slice(..50)), Frame::data(body.slice(50..))]);
         let mut inbound = Inbound::new(Body::new(Frames(frames)));
-        let received = inbound.next().now_or_never().unwrap().unwrap().unwrap();
+        let received = inbound.next().now_or_never().unwrap().unwrap().unwrap().partitions;
         assert_eq!(received[0].batches.len(), 2);
         assert!(received[0].batches.iter().all(|piece| addresses.contains(&piece.as_ptr())));
     }

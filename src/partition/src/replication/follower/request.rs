@@ -52,6 +52,11 @@ pub(super) fn position(slot: u32, log_end: Offset, flushed: Offset) -> FollowerP
 
 /// Whether the request says nothing.
 pub(super) fn is_empty(request: &ReplicateRequest) -> bool {
-    let ReplicateRequest { hello, unfollow, follow, positions, credit_bytes } = request;
-    hello.is_none() && unfollow.is_empty() && follow.is_empty() && positions.is_empty() && *credit_bytes == 0
+    let ReplicateRequest { hello, unfollow, follow, positions, credit_bytes, ping } = request;
+    hello.is_none()
+        && unfollow.is_empty()
+        && follow.is_empty()
+        && positions.is_empty()
+        && *credit_bytes == 0
+        && *ping == 0
 }

@@ -2,13 +2,13 @@
 //! appends the batches that come.
 
 use super::apply;
-use super::inbound::{self, Inbound, Received};
+use super::inbound::{self, Inbound, LeaderMessage};
 use super::manager::FollowerContext;
 use super::request::Followed;
 use super::stream_state::{Class, End, Repair, StreamState};
 use super::throttle::Throttle;
 use crate::mailbox::Mailbox;
-use crate::replicas::{Partition, Registration, Waiter};
+use crate::replicas::{LeaderContact, Partition, Registration, Waiter};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -82,6 +82,8 @@ pub(super) struct StreamTask {
     commands: Arc<Commands>,
     shared: TaskContext,
     stream: StreamState,
+    // Each connection has its own.
+    contact: Arc<LeaderContact>,
     keys: BTreeMap<TopicPartition, u32>,
     followed: HashMap<u32, FollowedPartition>,
     next_key: u32,
@@ -139,6 +141,7 @@ impl StreamTask {
             commands,
             shared,
             stream,
+            contact: LeaderContact::new(),
             keys: BTreeMap::new(),
             followed: HashMap::new(),
             next_key: 0,
@@ -168,6 +171,7 @@ impl StreamTask {
             let mut heard = false;
             let ended = self.serve(&shutdown, &mut heard).await;
             self.stream.closed();
+            std::mem::replace(&mut self.contact, LeaderContact::new()).close();
             if heard {
                 failures = 0;
             }
@@ -278,7 +282,9 @@ impl StreamTask {
     ) -> Option<ConnectionEnd> {
         let now = Instant::now();
         self.stream.tick(now);
-        let wants_to_send = self.stream.wants_to_send(now);
+        let wants_to_send = self.stream.wants_to_send(now) || self.contact.is_asked();
+        let replicas = Arc::clone(&self.shared.seams.replicas);
+        let has_room = replicas.write_pause().is_zero();
         let deadline = self.stream.deadline(now);
         tokio::select! {
             biased;
@@ -302,7 +308,9 @@ impl StreamTask {
             }
             () = self.flushes.marked() => self.take_flushes(),
             Some((key, epoch, result)) = self.repairs.next() => self.repaired(key, epoch, result),
-            message = inbound.next() => {
+            () = self.contact.asked() => {}
+            () = replicas.room_on_disks(), if !has_room => {}
+            message = inbound.next(), if has_room => {
                 let (mut next, mut messages, mut bytes) = (Some(message), 0, 0);
                 while let Some(message) = next.take() {
                     match message {
@@ -338,7 +346,7 @@ impl StreamTask {
         for (key, _) in request.follow.iter().filter_map(|follow| self.stream.partition_of(follow.slot)) {
             followed[&key].partition.log().begin_copying(self.shared.seams.clock.steady());
         }
-        request
+        ReplicateRequest { ping: self.contact.take_ping(), ..request }
     }
 
     fn take_commands(&mut self) {
@@ -361,12 +369,13 @@ impl StreamTask {
             let key = self.next_key;
             // Wraps after four billion partitions. The first ones are gone by then.
             self.next_key = self.next_key.wrapping_add(1);
-            let registration = partition.register(self.flushes.slot(key));
+            let registration = partition.register_follower(self.flushes.slot(key));
             self.followed.insert(key, FollowedPartition { partition, registration });
             self.keys.insert(name, key);
             key
         });
         if is_paused {
+            self.followed[&key].partition.set_in_step(None);
             self.stream.pause(key, epoch);
         } else {
             self.stream.follow(key, epoch);
@@ -376,7 +385,7 @@ impl StreamTask {
     fn forget(&mut self, name: &TopicPartition) {
         if let Some(key) = self.keys.remove(name) {
             self.stream.forget(key);
-            self.followed.remove(&key);
+            self.followed.remove(&key).inspect(|followed| followed.partition.set_in_step(None));
         }
     }
 
@@ -391,9 +400,9 @@ impl StreamTask {
     }
 
     /// Applies one message. Returns how many bytes of batches it had.
-    fn apply_message(&mut self, message: Vec<Received>) -> usize {
+    fn apply_message(&mut self, message: LeaderMessage) -> usize {
         let mut total = 0;
-        for received in message {
+        for received in message.partitions {
             let bytes = received.bytes();
             total += bytes;
             self.stream.received(bytes as u64);
@@ -403,7 +412,9 @@ impl StreamTask {
             if bytes > 0 {
                 self.shared.seams.bulk_reads.wrote(partition.topic_partition().topic.as_str());
             }
-            match apply::apply(partition, epoch, &received, self.shared.seams.clock.steady()) {
+            let applied =
+                apply::apply(partition, epoch, &received, &self.contact, self.shared.seams.clock.steady());
+            match applied.inspect_err(|_| partition.set_in_step(None)) {
                 Ok(took) => {
                     let moves = took.and_then(|took| self.stream.appended(key, took, now));
                     if let Some(to) = moves.filter(|_| received.news.end.is_none()) {
@@ -432,6 +443,9 @@ impl StreamTask {
             if let Some(end) = &received.news.end {
                 self.ended(key, epoch, received.news.slot, end, now);
             }
+        }
+        if message.ping > 0 {
+            self.contact.answered(message.ping);
         }
         total
     }

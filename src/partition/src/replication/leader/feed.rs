@@ -20,7 +20,6 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use thalweg_client::controllers::ClusterClock;
 use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use thalweg_log::{ReadError, TailRead, TailReader};
@@ -35,9 +34,10 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// The least bytes to read, even if there is less credit. It is enough for a usual batch, which would
 /// otherwise be read twice.
 const MIN_CHUNK_BYTES: usize = 256 * 1024;
-/// How long a new high watermark may wait, so that it can be sent with batches. Nobody reads from followers,
-/// so the delay does no harm.
+/// How long a new high watermark may wait, so that it can be sent with batches, unless the follower has readers.
 const HIGH_WATERMARK_LINGER: Duration = Duration::from_millis(20);
+/// For this long after a ping, the follower counts as having readers. They ping every second.
+const READERS_FOR: Duration = Duration::from_secs(3);
 
 /// A command from the task that reads the follower's messages.
 #[derive(Debug)]
@@ -59,6 +59,8 @@ pub enum FeedCommand {
     Unfollow(u32),
     /// Tell the follower why this slot has ended, or was refused.
     End(u32, Reason),
+    /// Send the high watermarks, and then answer the ping with this number.
+    Ping(u64),
     /// The stream has ended.
     Over(Result<(), Status>),
 }
@@ -127,7 +129,7 @@ pub struct FollowerMessage {
 
 impl FollowerMessage {
     fn new(news: internal::PartitionNews, batches: Vec<Bytes>) -> FollowerMessage {
-        FollowerMessage { around: internal::ReplicateResponse { partitions: vec![news] }, batches }
+        FollowerMessage { around: internal::ReplicateResponse { partitions: vec![news], ping: 0 }, batches }
     }
 
     /// Adds the trace contexts of the batches, and their age.
@@ -162,7 +164,9 @@ pub fn serve(
     };
     let feed = Feed {
         shared,
-        clock: Arc::clone(&engine.clock),
+        engine,
+        ping: None,
+        readers_until: None,
         slots: HashMap::new(),
         ready: VecDeque::new(),
         ends: VecDeque::new(),
@@ -183,7 +187,11 @@ pub fn serve(
 
 struct Feed {
     shared: Arc<FollowerStream>,
-    clock: Arc<ClusterClock>,
+    engine: Arc<Engine>,
+    // The newest ping that is not answered.
+    ping: Option<u64>,
+    // Until when high watermarks are sent at once.
+    readers_until: Option<Instant>,
     slots: HashMap<u32, Followed>,
     // Slots that may have batches, in the order of their turns. Each slot is here at most once.
     ready: VecDeque<u32>,
@@ -203,6 +211,7 @@ struct Feed {
 #[derive(Debug)]
 struct Followed {
     who: BrokerRef,
+    is_in_other_rack: bool,
     leader_epoch: LeaderEpoch,
     // The partition epoch at the last check that the follower is a replica; `None` before the first check.
     partition_epoch: Option<PartitionEpoch>,
@@ -231,6 +240,15 @@ impl Feed {
             if let Some(end) = self.ends.pop_front() {
                 return Some(Ok(end));
             }
+            if self.has_readers()
+                && let Some(news) = self.next_due_watermark()
+            {
+                return Some(Ok(news));
+            }
+            if let Some(ping) = self.ping.take_if(|_| self.due_watermarks.is_empty()) {
+                let around = internal::ReplicateResponse { partitions: Vec::new(), ping };
+                return Some(Ok(FollowerMessage { around, batches: Vec::new() }));
+            }
             if let Some(news) = self.batches().or_else(|| self.next_due_watermark()) {
                 return Some(Ok(news));
             }
@@ -248,12 +266,14 @@ impl Feed {
 
     /// Takes the commands and the marks of partitions. `Some` if the stream has ended.
     fn take_commands_and_marks(&mut self) -> Option<Result<(), Status>> {
+        let mut is_pinged = false;
         for command in self.shared.take_commands() {
             match command {
                 FeedCommand::Follow { slot, who, partition, leader_epoch, from } => {
                     let registration = partition.register_follower(self.shared.waiter.slot(slot));
                     let followed = Followed {
                         who,
+                        is_in_other_rack: self.engine.is_in_other_rack(who.id),
                         leader_epoch,
                         partition_epoch: None,
                         next: from,
@@ -272,6 +292,7 @@ impl Feed {
                 // The queues may still have the slot. They skip it later.
                 FeedCommand::Unfollow(slot) => drop(self.slots.remove(&slot)),
                 FeedCommand::End(slot, reason) => self.ends.push_back(ended(slot, reason)),
+                FeedCommand::Ping(ping) => (self.ping, is_pinged) = (Some(ping), true),
                 FeedCommand::Over(result) => return Some(result),
             }
         }
@@ -284,7 +305,18 @@ impl Feed {
                 self.ready.push_back(slot);
             }
         }
+        if is_pinged {
+            // The high watermarks of all other slots are sent.
+            self.linger_is_over();
+            self.due_watermarks.extend(&self.ready);
+            // The first ping of a stream only shows that this broker answers.
+            self.readers_until = (self.ping > Some(1)).then(|| Instant::now() + READERS_FOR);
+        }
         None
+    }
+
+    fn has_readers(&self) -> bool {
+        self.readers_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// The next message with batches, or the end of a slot.
@@ -312,11 +344,14 @@ impl Feed {
             }
             let bytes = read.bytes();
             followed.registration.partition().traffic().sent(bytes);
+            if followed.is_in_other_rack {
+                self.engine.cross_rack.replication.fetch_add(bytes as u64, Ordering::Relaxed);
+            }
             let traces = followed.trace_contexts(read.next_offset);
             let age_ms = if followed.is_caught_up || bytes == 0 {
                 0
             } else {
-                followed.registration.partition().log().age_at(followed.next, self.clock.steady())
+                followed.registration.partition().log().age_at(followed.next, self.engine.clock.steady())
             };
             followed.is_caught_up = read.next_offset >= read.log_end_offset;
             followed.next = read.next_offset;
@@ -343,6 +378,9 @@ impl Feed {
             return;
         };
         followed.has_pending_watermark = true;
+        if self.has_readers() {
+            return self.due_watermarks.push_back(slot);
+        }
         self.pending_watermarks.push(slot);
         if !self.is_timer_set {
             self.timer.as_mut().reset(Instant::now() + HIGH_WATERMARK_LINGER);
@@ -357,7 +395,9 @@ impl Feed {
 
     fn next_due_watermark(&mut self) -> Option<FollowerMessage> {
         while let Some(slot) = self.due_watermarks.pop_front() {
-            let Some(followed) = self.slots.get_mut(&slot) else { continue };
+            // The first message of a slot has its first batches.
+            let has_begun = |followed: &&mut Followed| followed.high_watermark != Offset::NONE;
+            let Some(followed) = self.slots.get_mut(&slot).filter(has_begun) else { continue };
             followed.has_pending_watermark = false;
             let partition = Arc::clone(followed.registration.partition());
             // If this broker does not lead any more, the next read ends the slot.
@@ -425,6 +465,7 @@ impl Followed {
             slot,
             high_watermark: high_watermark.get(),
             log_start_offset: log_start.get(),
+            is_high_watermark_unknown: high_watermark < self.registration.partition().epoch_start(),
             ..Default::default()
         };
         FollowerMessage::new(news, batches)

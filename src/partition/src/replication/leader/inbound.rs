@@ -112,6 +112,9 @@ impl Inbound<'_> {
             self.position(&at);
         }
         self.stream.grant(message.credit_bytes);
+        if message.ping > 0 {
+            self.stream.command(FeedCommand::Ping(message.ping));
+        }
         Ok(())
     }
 
