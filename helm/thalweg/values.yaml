@@ -249,6 +249,8 @@ broker:
     annotations: {}
     # -- Port on each node, with type NodePort. Empty: any free port.
     nodePort: null
+    # -- Whether clients reach a broker in their own zone, if one is ready there. Needs Kubernetes 1.31.
+    sameZone: true
   # -- Access from outside the Kubernetes cluster, with one address per broker. Brokers then advertise these
   # addresses to all clients.
   external:
@@ -273,12 +275,13 @@ broker:
     loadBalancerSourceRanges: []
     # -- Cluster or Local. Local keeps the client's address.
     externalTrafficPolicy: Local
-  # -- Rack (zone) of the brokers. The replicas of a partition are spread over racks.
+  # -- Rack (zone) of the brokers. The replicas of a partition are spread over racks, and consumers read in their
+  # own rack.
   rack:
     # -- How a broker gets its rack. none: no rack. fixed: see value. podLabel: from the pod's label, which
     # Kubernetes 1.35 and later copy from the node. initContainer: an init container reads the node's label,
     # with a ServiceAccount that may read nodes.
-    mode: none
+    mode: podLabel
     # -- With mode fixed: the rack.
     value: ""
     # -- Label that contains the zone.

@@ -3,7 +3,7 @@
 Each program gets its name and the brokers. It reads the topics in $READ in a group with its name, from the beginning,
 and writes to those in $WRITTEN for ever. It prints "read", "wrote" or "failed", the topic and the value of each record.
 It writes one record in a second, because kafka-go commits each record that it reads, and waits for that.
-Its other settings are the defaults. KAFKA_CLIENTS can name some of the clients.
+Its rack is $RACK, and its other settings are the defaults. KAFKA_CLIENTS can name some of the clients.
 """
 
 import os

@@ -14,7 +14,8 @@ public final class Scenario {
 
   private static void read(String name, String bootstrap) {
     Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", name,
-        "auto.offset.reset", "earliest", "group.protocol", name.endsWith("consumer") ? "consumer" : "classic");
+        "auto.offset.reset", "earliest", "group.protocol", name.endsWith("consumer") ? "consumer" : "classic",
+        "client.rack", System.getenv().getOrDefault("RACK", ""));
     try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(System.getenv("READ").split(" ")));
       while (true) {

@@ -137,6 +137,43 @@ def fetch(peer: Peer) -> None:
     peer.ask("a partition twice", "Fetch", 12, topics=read("fetch", 0)["topics"] + read("fetch", 4)["topics"])
 
 
+def fetch_sessions(peer: Peer) -> None:
+    """Reads in a session, in which partitions get records, change, fail and leave."""
+    topic = {"topic": "sessions", "topic_id": peer.create("sessions", 3)}
+    for version in (7, 12, peer.versions["Fetch"][-1]):
+        ends = [peer.call("ListOffsets", **offsets("sessions", -1, partition_index=index)) for index in range(3)]
+        first, second, third = (end["topics"][0]["partitions"][0]["offset"] for end in ends)
+        steps: list[tuple[str, dict[int, int], Message]] = [
+            ("begin", {0: first, 1: second, 2: third}, {}),
+            ("no news", {}, {}),
+            ("a record", {}, {"writes_to": 1}),
+            ("the same offset", {}, {}),
+            ("the next offset", {1: second + 1}, {}),
+            ("room for no record", {}, {"writes_to": 0, "max_bytes": 0}),
+            ("room for one of two", {}, {"writes_to": 2, "max_bytes": 1}),
+            ("the turn of the other", {}, {"max_bytes": 1}),
+            ("forgotten", {}, {"forgotten_topics_data": [topic | {"partitions": [0, 2]}]}),
+            ("errors", {1: second + 5, 9: 0}, {}),
+            ("errors again", {}, {}),
+            ("mended", {1: second + 1}, {"forgotten_topics_data": [topic | {"partitions": [9]}]}),
+            ("a wrong epoch", {}, {"session_epoch": 99}),
+            ("the other way to name topics", {}, {"version": 13 if version < 13 else 12}),
+            ("no partition is left", {}, {"forgotten_topics_data": [topic | {"partitions": [1]}]}),
+            ("after the end", {}, {"session_epoch": 1}),
+        ]
+        session = epoch = 0
+        for label, moved, fields in steps:
+            if (index := fields.pop("writes_to", None)) is not None:
+                peer.call("Produce", **write("sessions", batch(), index))
+            partitions = [{"partition": n, "fetch_offset": at, "partition_max_bytes": 1 << 20} for n, at in moved.items()]
+            request: Message = {"session_id": session, "session_epoch": epoch}
+            request["topics"] = [topic | {"partitions": partitions}] if moved else []
+            answer = peer.call("Fetch", version, **request | fields)
+            peer.keep(f"{label}, version {version}", "Fetch", answer | {"has_session": answer["session_id"] != 0})
+            if not answer["error_code"]:
+                session, epoch = answer["session_id"] or session, epoch + 1
+
+
 def list_offsets(peer: Peer) -> None:
     """Looks up offsets by time and by epoch, and deletes records."""
     peer.create("offsets", 2)
@@ -166,4 +203,4 @@ def list_offsets(peer: Peer) -> None:
     peer.ask("no topics", "DeleteRecords", topics=[])
 
 
-CASES = [produce, settings_of_writes, idempotence, fetch, list_offsets]
+CASES = [produce, settings_of_writes, idempotence, fetch, fetch_sessions, list_offsets]

@@ -73,6 +73,7 @@ func (handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.Co
 
 func withSarama() write {
 	config := sarama.NewConfig()
+	config.RackID = os.Getenv("RACK")
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	// By default, this client would not wait for the replicas.
 	config.Producer.RequiredAcks, config.Producer.Return.Successes = sarama.WaitForAll, true
@@ -91,7 +92,8 @@ func withSarama() write {
 }
 
 func withFranzGo() write {
-	client := must(kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(topics...)))
+	client := must(kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(topics...),
+		kgo.Rack(os.Getenv("RACK"))))
 	versions := must(kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, client))
 	fmt.Println("guessed", kversion.FromApiVersionsResponse(versions).VersionGuess())
 	go func() {

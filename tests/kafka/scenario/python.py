@@ -65,7 +65,7 @@ def librdkafka(protocol):
 
     write_for_ever(write)
     settings = {"group.id": NAME, "group.protocol": protocol, "auto.offset.reset": "earliest"}
-    consumer = Consumer({"bootstrap.servers": BOOTSTRAP} | settings)
+    consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "client.rack": os.environ.get("RACK", "")} | settings)
     consumer.subscribe(READ)
     while True:
         if record := consumer.poll():

@@ -1,2 +1,2 @@
-# says: broker.rack.value is set but broker.rack.mode is none
+# says: broker.rack.value is set but broker.rack.mode is podLabel
 broker: {rack: {value: a}}

@@ -11,6 +11,9 @@ metadata:
   {{- include "thalweg.annotations" (dict "root" . "own" .Values.broker.service.annotations) | nindent 2 }}
 spec:
   type: {{ .Values.broker.service.type }}
+  {{- if and .Values.broker.service.sameZone (semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version) }}
+  trafficDistribution: {{ semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version | ternary "PreferSameZone" "PreferClose" }}
+  {{- end }}
   ports:
     - name: grpc
       port: {{ .Values.broker.ports.client }}
