@@ -12,6 +12,9 @@ use tokio::time::Instant;
 /// make it do, may make up for this much.
 const STEP: Duration = Duration::from_millis(5);
 
+/// The longest pause for one write. Without it, a write that nearly fills the room would be paid for after the sync.
+const MAX_DEBT: Duration = Duration::from_millis(50);
+
 /// The pauses of a broker's writers.
 #[derive(Debug, Default)]
 pub struct WritePace(Mutex<Option<Debt>>);
@@ -41,7 +44,7 @@ impl WritePace {
         // Bytes below half of the limit are free.
         let new = appended.saturating_sub(last.appended).min(bytes - limit / 2).min(room);
         let until = last.until.max(now.checked_sub(STEP).unwrap_or(now));
-        let until = until + Duration::from_secs_f64(new as f64 / room as f64);
+        let until = (until + Duration::from_secs_f64(new as f64 / room as f64)).min(now + MAX_DEBT);
         *debt = Some(Debt { appended: appended.max(last.appended), until });
         until.saturating_duration_since(now).min(STEP)
     }

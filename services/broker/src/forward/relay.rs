@@ -375,7 +375,8 @@ impl Relay {
         }
         let moved =
             error.map(Failure::of_error).is_some_and(|failure| matches!(failure, Failure::NotDone(_)));
-        if moved {
+        // Only the leader's errors count.
+        if moved || self.assigned.get(&key).is_some_and(|assigned| assigned.is_at_follower) {
             self.release(key);
             return;
         }

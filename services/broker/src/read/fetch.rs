@@ -2,7 +2,7 @@
 //!
 //! This call reads only replicas on this broker. `forward/fetch.rs` calls other brokers.
 
-use super::long_poll::{Found, Polled, Terms, long_poll};
+use super::long_poll::{DISK_PATIENCE, Found, Polled, Terms, long_poll};
 use super::reader::{Reader, Wanted};
 use super::{Amount, Chunk, Format, ReadOptions, check_routing, partition_error, read_bound};
 use crate::byte_budget::Charge;
@@ -58,8 +58,8 @@ pub async fn fetch(
     let until = Instant::now() + if partitions.is_empty() { options.max_wait } else { Duration::ZERO };
     let limit =
         |one: &&v1::FetchPartition| one.max_bytes.map_or(options.partition_bytes, |bytes| bytes as usize);
-    let Polled { partitions: mut found, held, is_out_of_memory } =
-        long_poll(&mut reader, Terms { min_bytes, max_bytes, until, deadline, fills: true }, limit).await;
+    let terms = Terms { min_bytes, max_bytes, until, deadline, patience: DISK_PATIENCE, fills: true };
+    let Polled { partitions: mut found, held, is_out_of_memory } = long_poll(&mut reader, terms, limit).await;
     if is_out_of_memory && held.bytes() == 0 {
         held.budget().refuse();
         let message = "the broker holds as many bytes of answers as it may; retry after a pause";

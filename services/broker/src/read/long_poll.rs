@@ -12,8 +12,8 @@ use thalweg_partition::read::{Batches, ReadLimits};
 use thalweg_proto::ApiError;
 use tokio::time::{Instant, sleep_until};
 
-/// How long the other partitions wait for one that is read from the disk, so that all keep their order.
-const DISK_PATIENCE: Duration = Duration::from_millis(250);
+/// The [`Terms::patience`] of a call whose unfinished reads are given up with its answer.
+pub const DISK_PATIENCE: Duration = Duration::from_millis(250);
 
 /// How much to read, and how long to wait for it.
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +25,8 @@ pub struct Terms {
     pub until: Instant,
     /// When the answer must leave, even if the disk has not answered.
     pub deadline: Option<Instant>,
+    /// How long the other partitions wait for one that is read from the disk, so that all keep their order.
+    pub patience: Duration,
     /// Whether to fill the answer from the next segments, and to wait for `min_bytes` although a partition has
     /// reached its limit. Kafka does neither.
     pub fills: bool,
@@ -57,7 +59,8 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
     let mut answer = Answer::new(terms, reader.len(), local.answers.charge(0));
     let stopping = local.engine.shutdown.triggered();
     tokio::pin!(stopping);
-    let mut patient_until = None;
+    // Nobody waits again for the reads of an earlier call.
+    let mut patient_until = reader.is_reading().then(Instant::now);
     reader.take_notifications();
     loop {
         if let Some((key, result)) = reader.take_finished() {
@@ -69,7 +72,7 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
             continue;
         }
         let patience =
-            reader.is_reading().then(|| *patient_until.get_or_insert(Instant::now() + DISK_PATIENCE));
+            reader.is_reading().then(|| *patient_until.get_or_insert(Instant::now() + terms.patience));
         let patience = patience.filter(|until| *until > Instant::now());
         if patience.is_none() && reader.begin_next(|key, value| answer.limits(key, max_bytes(value))) {
             continue;
@@ -95,7 +98,7 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
         if terms.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             break;
         }
-        if !is_over {
+        if !is_over || needs_disk {
             reader.take_notifications();
         }
     }

@@ -87,6 +87,11 @@ impl Session {
         self.entries.is_empty()
     }
 
+    /// Gives up the reads that the last request has left unfinished, and frees their memory.
+    pub fn cancel_reads(&mut self) {
+        self.reader.cancel_reads();
+    }
+
     /// Adds, changes and removes the partitions that a request names.
     pub fn update(&mut self, request: &StoredFetch) {
         for (name, wanted) in &request.partitions {
@@ -146,7 +151,6 @@ impl Session {
         }
         let entries = &self.entries;
         let polled = long_poll(&mut self.reader, terms, |name| entries[name].wanted.max_bytes).await;
-        self.reader.cancel_reads();
         let (mut planned, mut left, mut served) = (Vec::new(), terms.max_bytes, Vec::new());
         for Found { key, from, result } in polled.partitions {
             let (name, at) = (self.reader.value(key).clone(), self.reader.position(key));

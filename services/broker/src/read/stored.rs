@@ -2,7 +2,7 @@
 
 use super::ahead::{Position, ReadAhead};
 use super::fetch::MAX_WAIT_MS;
-use super::long_poll::Terms;
+use super::long_poll::{DISK_PATIENCE, Terms};
 use super::nearby::{LeaderReads, follower_in};
 use super::session::{Results, Session};
 use super::session_memory::Share;
@@ -13,12 +13,19 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::BrokerId;
+use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::stored_read::{SessionStep, StoredAnswer, StoredFetch, StoredPartition};
 use thalweg_proto::ApiError;
 use tokio::time::Instant;
 
 /// A session without requests is dropped after this time. It would keep the files of deleted topics open.
 const IDLE: Duration = Duration::from_secs(120);
+
+/// In a session, a read from the disk goes on until a later request takes it. So the others need hardly wait for it.
+const SESSION_PATIENCE: Duration = Duration::from_millis(5);
+
+/// How often to look whether the reader is idle. If it is, its unfinished reads are given up.
+const IDLE_CHECK: Duration = Duration::from_secs(5);
 
 /// What is remembered between the reads of one connection.
 #[derive(Default)]
@@ -73,7 +80,10 @@ impl Fetcher {
             let _ = tokio::time::timeout_at(until, local.answers.room()).await;
         }
         let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
-        let terms = Terms { min_bytes: request.min_bytes, max_bytes, until, deadline: None, fills: false };
+        let patience =
+            if request.session == SessionStep::Continue { SESSION_PATIENCE } else { DISK_PATIENCE };
+        let min_bytes = request.min_bytes;
+        let terms = Terms { min_bytes, max_bytes, until, deadline: None, patience, fills: false };
         let redirect = |rack: &str, at: &Position| {
             let (topic, index) = (at.partition.topic_id(), at.partition.topic_partition().partition);
             let follower = follower_for(local, rack, at).filter(|_| !redirected.contains(topic, index))?;
@@ -101,8 +111,13 @@ impl Fetcher {
     pub async fn run(&self, local: &Local) {
         let expire = async {
             loop {
-                tokio::time::sleep(IDLE / 4).await;
-                self.state().take_if(|state| state.used_at.elapsed() >= IDLE);
+                tokio::time::sleep(IDLE_CHECK).await;
+                let mut state = self.state();
+                state.take_if(|state| state.used_at.elapsed() >= IDLE);
+                let idle = state.as_mut().filter(|state| state.used_at.elapsed() >= IDLE_CHECK);
+                if let Some(session) = idle.and_then(|state| state.session.as_mut()) {
+                    session.cancel_reads();
+                }
             }
         };
         tokio::join!(self.ahead.run(local), expire);
@@ -120,7 +135,10 @@ fn follower_for(local: &Local, rack: &str, at: &Position) -> Option<BrokerId> {
     }
     let image = local.engine.metadata.image();
     let state = image.topic_by_id(at.partition.topic_id())?.partition(index)?;
-    follower_in(rack, &image, index, state).filter(|id| at.partition.active_followers().contains(id))
+    let id = follower_in(rack, &image, index, state)?;
+    // An older follower would not send all clients back to the leader.
+    let can_serve = local.engine.replicas.can_serve_readers(BrokerRef { id, epoch: image.broker(id)?.epoch });
+    (can_serve && at.partition.active_followers().contains(&id)).then_some(id)
 }
 
 /// One result for each partition of the request, in its order. The Java client discards an answer that lacks one.

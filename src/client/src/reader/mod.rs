@@ -515,6 +515,7 @@ impl PartitionReader {
     /// Tries a partition again after a pause. If the partition has been unknown for `request_timeout`,
     /// reports the error instead.
     fn retry(&mut self, key: &Key, error: ClientError) {
+        self.assignments.leave_follower(key);
         self.assignments.failed(key, error.to_string());
         let limit = self.client.config().request_timeout;
         let unknown = matches!(error.code(), Some(ErrorCode::UnknownTopic | ErrorCode::UnknownPartition));

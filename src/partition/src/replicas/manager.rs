@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_client::controllers::ClusterClock;
 use thalweg_core::metadata::codec::encode_image;
+use thalweg_core::metadata::command::BrokerRef;
 use thalweg_core::metadata::{MetadataImage, TopicImage};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{
@@ -55,6 +56,8 @@ pub struct ReplicaManager {
     catch_up: Arc<CatchUpCounts>,
     unreachable: Arc<Unreachable>,
     pace: WritePace,
+    /// The newest incarnation of each follower that has sent a ping.
+    pinging: Mutex<BTreeMap<BrokerId, BrokerRef>>,
 }
 
 /// What this broker has of a partition.
@@ -93,12 +96,23 @@ impl ReplicaManager {
             catch_up: Arc::default(),
             unreachable: Arc::default(),
             pace: WritePace::default(),
+            pinging: Mutex::default(),
         }
     }
 
     /// The logs.
     pub fn logs(&self) -> &Arc<LogManager> {
         &self.logs
+    }
+
+    /// Notes that a follower has sent a ping.
+    pub(crate) fn pinged_by(&self, follower: BrokerRef) {
+        self.pinging.lock().unwrap_or_else(PoisonError::into_inner).insert(follower.id, follower);
+    }
+
+    /// Whether a follower's version can serve readers. Only those versions send pings.
+    pub fn can_serve_readers(&self, follower: BrokerRef) -> bool {
+        self.pinging.lock().unwrap_or_else(PoisonError::into_inner).get(&follower.id) == Some(&follower)
     }
 
     /// How long to wait before asking again whether records may be appended. Zero unless too many bytes are not synced.

@@ -10,7 +10,7 @@
 //! A stream registers one [`Slot`] for each partition and keeps it. A mark means "look at this partition
 //! again". The reason can be a new high watermark, a new leader, a deleted topic or a failed log.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
@@ -82,6 +82,8 @@ impl Slot {
     /// The next call of `Slots::mark_requested` marks this slot.
     pub fn request_mark(&self) {
         self.is_requested.store(true, Ordering::Release);
+        // With the fence of `mark_requested`: either this thread sees the change, or the other one sees the request.
+        fence(Ordering::SeqCst);
     }
 
     /// Call this before you look at the partition. Later changes mark the slot again.
@@ -108,6 +110,7 @@ impl Slots {
 
     /// Marks the slots that have asked for it since the last call.
     pub fn mark_requested(&self) {
+        fence(Ordering::SeqCst);
         for slot in lock(&self.slots).iter() {
             // A plain load first, because nearly always no slot has asked.
             if slot.is_requested.load(Ordering::Relaxed) && slot.is_requested.swap(false, Ordering::AcqRel) {

@@ -336,8 +336,10 @@ impl Feed {
             };
             let first = followed.high_watermark == Offset::NONE;
             if read.data.is_empty() && !first {
-                if read.high_watermark > followed.high_watermark || read.log_start_offset > followed.log_start
-                {
+                let has_moved = read.high_watermark > followed.high_watermark
+                    || read.log_start_offset > followed.log_start;
+                // The mark has used up the request for the next move, which is still needed.
+                if has_moved || read.high_watermark < followed.next {
                     self.send_watermark_soon(slot);
                 }
                 continue;

@@ -113,6 +113,7 @@ impl Inbound<'_> {
         }
         self.stream.grant(message.credit_bytes);
         if message.ping > 0 {
+            self.engine.replicas.pinged_by(self.who);
             self.stream.command(FeedCommand::Ping(message.ping));
         }
         Ok(())
