@@ -466,7 +466,8 @@ type Routing int32
 const (
 	// Not set: the same as ROUTING_ANY_BROKER.
 	Routing_ROUTING_UNSPECIFIED Routing = 0
-	// Any broker accepts the call and forwards it to the leader. The client needs only one endpoint.
+	// Any broker accepts the call and forwards it to the leader. The client needs only one endpoint. For a read, the
+	// broker prefers its own replica, and then one in its rack.
 	Routing_ROUTING_ANY_BROKER Routing = 1
 	// Only the leader serves the call. Other brokers answer NOT_LEADER. For clients that hold metadata.
 	Routing_ROUTING_LEADER_ONLY Routing = 2

@@ -278,7 +278,9 @@ type FetchRequest struct {
 	// The format of the records. Default: plain records.
 	Format RecordFormat `protobuf:"varint,6,opt,name=format,proto3,enum=thalweg.v1.RecordFormat" json:"format,omitempty"`
 	// Which broker may serve the call. Default: any.
-	Routing       Routing `protobuf:"varint,7,opt,name=routing,proto3,enum=thalweg.v1.Routing" json:"routing,omitempty"`
+	Routing Routing `protobuf:"varint,7,opt,name=routing,proto3,enum=thalweg.v1.Routing" json:"routing,omitempty"`
+	// With ROUTING_LEADER_ONLY: the caller's rack or zone, for the broker's count of bytes that cross racks.
+	Rack          string `protobuf:"bytes,8,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +364,13 @@ func (x *FetchRequest) GetRouting() Routing {
 	return Routing_ROUTING_UNSPECIFIED
 }
 
+func (x *FetchRequest) GetRack() string {
+	if x != nil {
+		return x.Rack
+	}
+	return ""
+}
+
 // The position to read in one partition.
 type FetchPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -382,9 +391,12 @@ type FetchPartition struct {
 	LastLeaderEpoch *int32 `protobuf:"varint,6,opt,name=last_leader_epoch,json=lastLeaderEpoch,proto3,oneof" json:"last_leader_epoch,omitempty"`
 	// The topic's id, 16 bytes. Offsets belong to one topic id: if the topic has been created again under the
 	// same name, the call fails with UNKNOWN_TOPIC. Empty: only the name is used.
-	TopicId       []byte `protobuf:"bytes,7,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TopicId []byte `protobuf:"bytes,7,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// With ROUTING_LEADER_ONLY: a follower may serve the partition too. It returns what the leader would. If it cannot,
+	// and in place of any other error about the log, it answers NOT_LEADER.
+	AcceptsFollower bool `protobuf:"varint,8,opt,name=accepts_follower,json=acceptsFollower,proto3" json:"accepts_follower,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FetchPartition) Reset() {
@@ -464,6 +476,13 @@ func (x *FetchPartition) GetTopicId() []byte {
 		return x.TopicId
 	}
 	return nil
+}
+
+func (x *FetchPartition) GetAcceptsFollower() bool {
+	if x != nil {
+		return x.AcceptsFollower
+	}
+	return false
 }
 
 // The answer to a long poll: one entry for each partition with data or an error, in any order.
@@ -972,7 +991,9 @@ func (x *FetchStreamStart) GetReportFailures() bool {
 type FetchStreamAssign struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partitions. At most 10,000 on one stream.
-	Partitions    []*FetchStreamPartition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*FetchStreamPartition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// See FetchRequest.rack. The latest value counts for the whole stream.
+	Rack          string `protobuf:"bytes,2,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1014,6 +1035,13 @@ func (x *FetchStreamAssign) GetPartitions() []*FetchStreamPartition {
 	return nil
 }
 
+func (x *FetchStreamAssign) GetRack() string {
+	if x != nil {
+		return x.Rack
+	}
+	return ""
+}
+
 // The start position in one partition.
 type FetchStreamPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1029,9 +1057,11 @@ type FetchStreamPartition struct {
 	// See FetchPartition.last_leader_epoch.
 	LastLeaderEpoch *int32 `protobuf:"varint,5,opt,name=last_leader_epoch,json=lastLeaderEpoch,proto3,oneof" json:"last_leader_epoch,omitempty"`
 	// See FetchPartition.topic_id.
-	TopicId       []byte `protobuf:"bytes,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TopicId []byte `protobuf:"bytes,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// See FetchPartition.accepts_follower.
+	AcceptsFollower bool `protobuf:"varint,7,opt,name=accepts_follower,json=acceptsFollower,proto3" json:"accepts_follower,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FetchStreamPartition) Reset() {
@@ -1104,6 +1134,13 @@ func (x *FetchStreamPartition) GetTopicId() []byte {
 		return x.TopicId
 	}
 	return nil
+}
+
+func (x *FetchStreamPartition) GetAcceptsFollower() bool {
+	if x != nil {
+		return x.AcceptsFollower
+	}
+	return false
 }
 
 // Partitions to stop reading.
@@ -2297,7 +2334,7 @@ var File_thalweg_v1_consumer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/consumer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\"\x85\x03\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\"\x99\x03\n" +
 	"\fFetchRequest\x12:\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1a.thalweg.v1.FetchPartitionR\n" +
@@ -2307,12 +2344,13 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x04 \x01(\rH\x02R\bmaxBytes\x88\x01\x01\x12C\n" +
 	"\x0fisolation_level\x18\x05 \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\x120\n" +
 	"\x06format\x18\x06 \x01(\x0e2\x18.thalweg.v1.RecordFormatR\x06format\x12-\n" +
-	"\arouting\x18\a \x01(\x0e2\x13.thalweg.v1.RoutingR\aroutingB\f\n" +
+	"\arouting\x18\a \x01(\x0e2\x13.thalweg.v1.RoutingR\arouting\x12\x12\n" +
+	"\x04rack\x18\b \x01(\tR\x04rackB\f\n" +
 	"\n" +
 	"_min_bytesB\x0e\n" +
 	"\f_max_wait_msB\f\n" +
 	"\n" +
-	"_max_bytes\"\xbe\x02\n" +
+	"_max_bytes\"\xe9\x02\n" +
 	"\x0eFetchPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -2320,7 +2358,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x04 \x01(\rH\x00R\bmaxBytes\x88\x01\x01\x125\n" +
 	"\x14current_leader_epoch\x18\x05 \x01(\x05H\x01R\x12currentLeaderEpoch\x88\x01\x01\x12/\n" +
 	"\x11last_leader_epoch\x18\x06 \x01(\x05H\x02R\x0flastLeaderEpoch\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\a \x01(\fR\atopicIdB\f\n" +
+	"\btopic_id\x18\a \x01(\fR\atopicId\x12)\n" +
+	"\x10accepts_follower\x18\b \x01(\bR\x0facceptsFollowerB\f\n" +
 	"\n" +
 	"_max_bytesB\x17\n" +
 	"\x15_current_leader_epochB\x14\n" +
@@ -2364,18 +2403,20 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x0fmax_chunk_bytes\x18\x03 \x01(\rH\x00R\rmaxChunkBytes\x88\x01\x01\x12-\n" +
 	"\arouting\x18\x04 \x01(\x0e2\x13.thalweg.v1.RoutingR\arouting\x12'\n" +
 	"\x0freport_failures\x18\x05 \x01(\bR\x0ereportFailuresB\x12\n" +
-	"\x10_max_chunk_bytes\"U\n" +
+	"\x10_max_chunk_bytes\"i\n" +
 	"\x11FetchStreamAssign\x12@\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2 .thalweg.v1.FetchStreamPartitionR\n" +
-	"partitions\"\xd6\x01\n" +
+	"partitions\x12\x12\n" +
+	"\x04rack\x18\x02 \x01(\tR\x04rack\"\x81\x02\n" +
 	"\x14FetchStreamPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x10\n" +
 	"\x03tag\x18\x04 \x01(\x04R\x03tag\x12/\n" +
 	"\x11last_leader_epoch\x18\x05 \x01(\x05H\x00R\x0flastLeaderEpoch\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\fR\atopicIdB\x14\n" +
+	"\btopic_id\x18\x06 \x01(\fR\atopicId\x12)\n" +
+	"\x10accepts_follower\x18\a \x01(\bR\x0facceptsFollowerB\x14\n" +
 	"\x12_last_leader_epoch\"V\n" +
 	"\x13FetchStreamUnassign\x12?\n" +
 	"\n" +

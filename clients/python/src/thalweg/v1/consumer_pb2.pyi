@@ -56,7 +56,7 @@ RECORD_OUTCOME_ABORTED: RecordOutcome
 RECORD_OUTCOME_PENDING: RecordOutcome
 
 class FetchRequest(_message.Message):
-    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing")
+    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing", "rack")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MIN_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -64,6 +64,7 @@ class FetchRequest(_message.Message):
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     ROUTING_FIELD_NUMBER: _ClassVar[int]
+    RACK_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[FetchPartition]
     min_bytes: int
     max_wait_ms: int
@@ -71,10 +72,11 @@ class FetchRequest(_message.Message):
     isolation_level: _common_pb2.IsolationLevel
     format: RecordFormat
     routing: _common_pb2.Routing
-    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ...) -> None: ...
+    rack: str
+    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., rack: _Optional[str] = ...) -> None: ...
 
 class FetchPartition(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "max_bytes", "current_leader_epoch", "last_leader_epoch", "topic_id")
+    __slots__ = ("topic", "partition", "offset", "max_bytes", "current_leader_epoch", "last_leader_epoch", "topic_id", "accepts_follower")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +84,7 @@ class FetchPartition(_message.Message):
     CURRENT_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     LAST_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_FOLLOWER_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -89,7 +92,8 @@ class FetchPartition(_message.Message):
     current_leader_epoch: int
     last_leader_epoch: int
     topic_id: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., current_leader_epoch: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
+    accepts_follower: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., current_leader_epoch: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: bool = ...) -> None: ...
 
 class FetchResponse(_message.Message):
     __slots__ = ("partitions",)
@@ -164,26 +168,30 @@ class FetchStreamStart(_message.Message):
     def __init__(self, format: _Optional[_Union[RecordFormat, str]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_chunk_bytes: _Optional[int] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., report_failures: bool = ...) -> None: ...
 
 class FetchStreamAssign(_message.Message):
-    __slots__ = ("partitions",)
+    __slots__ = ("partitions", "rack")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    RACK_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[FetchStreamPartition]
-    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchStreamPartition, _Mapping]]] = ...) -> None: ...
+    rack: str
+    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchStreamPartition, _Mapping]]] = ..., rack: _Optional[str] = ...) -> None: ...
 
 class FetchStreamPartition(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "tag", "last_leader_epoch", "topic_id")
+    __slots__ = ("topic", "partition", "offset", "tag", "last_leader_epoch", "topic_id", "accepts_follower")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     TAG_FIELD_NUMBER: _ClassVar[int]
     LAST_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_FOLLOWER_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
     tag: int
     last_leader_epoch: int
     topic_id: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., tag: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
+    accepts_follower: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., tag: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: bool = ...) -> None: ...
 
 class FetchStreamUnassign(_message.Message):
     __slots__ = ("partitions",)

@@ -888,7 +888,8 @@ export enum Routing {
   UNSPECIFIED = 0,
 
   /**
-   * Any broker accepts the call and forwards it to the leader. The client needs only one endpoint.
+   * Any broker accepts the call and forwards it to the leader. The client needs only one endpoint. For a read, the
+   * broker prefers its own replica, and then one in its rack.
    *
    * @generated from enum value: ROUTING_ANY_BROKER = 1;
    */
