@@ -9,6 +9,7 @@ use crate::forward::Forwarder;
 use crate::group::Groups;
 use crate::local::Local;
 use crate::local::flush_times::FlushTimes;
+use crate::local::session_memory::SessionMemory;
 use crate::operations::Operations;
 use crate::peers::Peers;
 use crate::produce::Writes;
@@ -103,9 +104,7 @@ impl Parts {
             engine: Arc::clone(&engine),
             controller,
             answers: Arc::clone(&answers),
-            session_memory: crate::read::session_memory::SessionMemory::new(
-                config.limits.fetch_sessions_bytes,
-            ),
+            session_memory: SessionMemory::new(config.limits.fetch_sessions_bytes),
             in_flight: ByteBudget::new(config.limits.in_flight_bytes),
             other_certificates: Default::default(),
             last_set_aside: Default::default(),

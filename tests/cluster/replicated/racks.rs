@@ -124,7 +124,7 @@ async fn every_front_end_reads_in_its_own_rack() {
     }
     await_serving(&api, 3).await;
     let consume = async |more: &[&str]| {
-        let args = [&["consume", "t", "--from-beginning", "--max-messages", "3"], more].concat();
+        let args = [&["consume", "t", "--from-beginning", "--max-records", "3"], more].concat();
         assert_eq!(cluster.cli_at(1, &args).run().ok().text(), "v\nv\nv\n");
     };
     let http = async |path: &str| {
@@ -140,7 +140,7 @@ async fn every_front_end_reads_in_its_own_rack() {
         ("the SDK's reader", racks.bytes_of(consume(&["--rack", "r2"])).await),
         ("the SDK's consumer", racks.bytes_of(consume(&["--rack", "r2", "--group", "g"])).await),
         ("Fetch", racks.bytes_of(fetch).await),
-        ("HTTP and Tail", racks.bytes_of(http("/v1/topics/t/records?from=earliest")).await),
+        ("HTTP and Tail", racks.bytes_of(http("/topics/t/records?from=earliest")).await),
     ] {
         assert!(own > 0 && first + third == 0, "{front_end}: {first}, {own}, {third}");
     }

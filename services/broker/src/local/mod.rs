@@ -2,13 +2,14 @@
 
 pub mod acks;
 pub mod flush_times;
+pub mod session_memory;
 mod set_aside;
 
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::controller::ControllerLink;
-use crate::read::session_memory::SessionMemory;
 use arc_swap::ArcSwap;
+use session_memory::SessionMemory;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ErrorCode, MetadataVersion};

@@ -19,7 +19,6 @@ mod long_poll;
 pub mod nearby;
 mod reader;
 mod session;
-pub mod session_memory;
 pub mod stored;
 pub mod tail;
 

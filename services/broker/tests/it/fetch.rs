@@ -249,11 +249,14 @@ async fn partitions_take_turns() {
     let cluster = Cluster::start().await;
     cluster.topic("t", 2, &[]).await;
     for index in 0..2 {
-        fill(&cluster, "t", index, &["a", "b", "c"]).await;
+        fill(&cluster, "t", index, &["a", "b", "c", "d", "e", "f"]).await;
+        // Only the second half of a simulated file is cached. After this read, the stream needs no index either.
+        let request = v1::FetchRequest { partitions: vec![partition("t", index, 3)], ..Default::default() };
+        cluster.consumer().fetch(request).await.unwrap();
     }
     let mut stream = Stream::start(&cluster, 1).await;
-    stream.assign("t", 0, 0, 0).await;
-    stream.assign("t", 1, 0, 0).await;
+    stream.assign("t", 0, 3, 0).await;
+    stream.assign("t", 1, 3, 0).await;
     stream.credit(1 << 20, None).await;
     let mut order = Vec::new();
     for _ in 0..6 {

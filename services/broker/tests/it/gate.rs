@@ -64,20 +64,27 @@ struct GatedFile {
     path: std::path::PathBuf,
 }
 
+impl GatedFile {
+    /// The gate through which this file is read, if there is one.
+    fn gate_for_reads(&self) -> Option<&Arc<Gate>> {
+        let is_here = |folder: &String| self.path.parent().unwrap().ends_with(folder);
+        self.gate.as_ref().filter(|gate| gate.reads.lock().unwrap().as_ref().is_some_and(is_here))
+    }
+}
+
 impl LogFile for GatedFile {
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let is_slow = |gate: &&Arc<Gate>| {
-            gate.reads
-                .lock()
-                .unwrap()
-                .as_ref()
-                .is_some_and(|folder| self.path.parent().unwrap().ends_with(folder))
-        };
-        self.gate.as_ref().filter(is_slow).inspect(|gate| gate.pass());
+        self.gate_for_reads().inspect(|gate| gate.pass());
         self.inner.read_at(buf, offset)
+    }
+    fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        match self.gate_for_reads() {
+            Some(_) => Err(io::ErrorKind::WouldBlock.into()),
+            None => self.inner.read_cached_at(buf, offset),
+        }
     }
     fn write_all_at(&self, bufs: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.inner.write_all_at(bufs, offset)

@@ -231,7 +231,7 @@ impl Client {
         let mut request = kafka::fetch_request(place.1, place.2, *position);
         request.isolation_level = i8::from(view == View::Committed);
         request.topics[0].partitions[0].partition_max_bytes = *self.dice.pick(&[1, 2_000, 1 << 20]);
-        request.rack_id = self.rack.as_str().into();
+        (request.rack_id, request.session_epoch) = (self.rack.as_str().into(), 0);
         let wanted = request.topics[0].clone();
         let is_same =
             |known: &FetchTopic| known.topic == wanted.topic && known.partitions[0].partition == place.2;
