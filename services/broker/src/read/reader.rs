@@ -63,6 +63,8 @@ pub struct Reader<T> {
     ready: VecDeque<Key>,
     /// For each key, whether it is in `ready`.
     is_ready: Vec<bool>,
+    /// The highest [`Slot::turn`].
+    last_turn: u64,
     marked: Vec<Key>,
     reading: FuturesUnordered<Abortable<BoxFuture<'static, Done>>>,
     /// A read that has ended during [`Reader::changed`].
@@ -84,6 +86,8 @@ struct Slot<T> {
     /// On a follower: the contact with the leader, and the ping that must be answered before the first read.
     follower: Option<(Arc<LeaderContact>, u64)>,
     next: Offset,
+    /// Higher for a partition that was added later, or has returned records later.
+    turn: u64,
     /// Whether there was news during the read.
     has_news: bool,
     reading: Option<AbortHandle>,
@@ -105,6 +109,7 @@ impl<T> Reader<T> {
             free: Vec::new(),
             ready: VecDeque::new(),
             is_ready: Vec::new(),
+            last_turn: 0,
             marked: Vec::new(),
             reading: FuturesUnordered::new(),
             done: None,
@@ -163,12 +168,14 @@ impl<T> Reader<T> {
             Key::try_from(self.slots.len() - 1).expect("a reader has no more partitions than a cluster")
         });
         let registration = partition.register(self.waiter.slot(key));
+        self.last_turn += 1;
         let slot = Slot {
             value,
             registration,
             epoch,
             follower,
             next: wanted.offset,
+            turn: self.last_turn,
             has_news: false,
             reading: None,
         };
@@ -229,9 +236,11 @@ impl<T> Reader<T> {
 
     /// Notes that the caller gets the records of a finished read. The next read begins at `next`.
     pub fn advance(&mut self, key: Key, next: Offset, records: u64, bytes: usize) {
-        let slot = self.slot_mut(key);
+        let slot = self.slots[key as usize].as_mut().expect("the key is in use");
         slot.next = next;
         if bytes > 0 {
+            self.last_turn += 1;
+            slot.turn = self.last_turn;
             slot.registration.partition().traffic().read(records, bytes);
             if self.is_in_other_rack {
                 self.local.engine.cross_rack.read.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -284,6 +293,13 @@ impl<T> Reader<T> {
             }
         }
         self.marked = marked;
+    }
+
+    /// Orders the partitions with news as a session of Kafka does: the one that has returned records last comes last.
+    pub fn sort_by_turn(&mut self) {
+        self.take_notifications();
+        let turn = |key: &Key| self.slots[*key as usize].as_ref().map(|slot| slot.turn);
+        self.ready.make_contiguous().sort_unstable_by_key(turn);
     }
 
     /// Begins to read the next ready partition, within the limits that `limits` returns for it. Returns `false` if

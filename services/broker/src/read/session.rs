@@ -149,9 +149,10 @@ impl Session {
         if !results.is_empty() || self.is_empty() {
             terms.until = Instant::now();
         }
+        self.reader.sort_by_turn();
         let entries = &self.entries;
         let polled = long_poll(&mut self.reader, terms, |name| entries[name].wanted.max_bytes).await;
-        let (mut planned, mut left, mut served) = (Vec::new(), terms.max_bytes, Vec::new());
+        let (mut planned, mut left) = (Vec::new(), terms.max_bytes);
         for Found { key, from, result } in polled.partitions {
             let (name, at) = (self.reader.value(key).clone(), self.reader.position(key));
             let has_batches = result.as_ref().is_ok_and(|batches| !batches.pieces.is_empty());
@@ -166,9 +167,7 @@ impl Session {
                 }
             };
             let Some(entry) = self.entries.get_mut(&name) else { continue };
-            if has_batches {
-                served.push((key, from));
-            } else if batches.has_more() {
+            if has_batches || batches.has_more() {
                 self.reader.seek(key, from);
             }
             // Plan to read as much again from the partitions that have more.
@@ -180,8 +179,6 @@ impl Session {
                 results.push((name, Ok(stored(batches, self.committed_only))));
             }
         }
-        // Next time, the partitions that got nothing come first.
-        served.into_iter().for_each(|(key, from)| self.reader.seek(key, from));
         (results, polled.held, planned)
     }
 
