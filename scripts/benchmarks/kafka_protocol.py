@@ -44,6 +44,15 @@ def java(heap: str, *arguments: str) -> list[str]:
     return ["java", f"-Xmx{heap}", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-cp", f"{jars}/*", *arguments]
 
 
+@contextmanager
+def load_program() -> Iterator[Path]:
+    """Builds the program in `load`."""
+    with tempfile.TemporaryDirectory() as directory:
+        load = Path(directory) / "load"
+        subprocess.run(["go", "build", "-o", load, "."], cwd=HERE / "load", check=True)
+        yield load
+
+
 def is_open(address: str) -> bool:
     """Returns whether a server accepts connections at the address."""
     host, _, port = address.partition(":")
@@ -130,9 +139,7 @@ def take_turn(settings: Settings, load: Path, side: Side, nodes: int, topic: str
 def measure(settings: Settings) -> Table:
     """The two sides take turns. The first round lets the JVM compile its code, and does not count."""
     yield ["brokers", "case", "Kafka", "Thalweg", "ratio"]
-    with tempfile.TemporaryDirectory() as directory:
-        load = Path(directory) / "load"
-        subprocess.run(["go", "build", "-o", load, "."], cwd=HERE / "load", check=True)
+    with load_program() as load:
         for nodes in (1, 3):
             figures: dict[str, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
             with kafka(nodes) as first, thalweg(settings.binary, nodes) as second:

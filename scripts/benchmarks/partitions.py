@@ -43,6 +43,21 @@ def idle(settings: Settings) -> Table:
             yield [partitions, server.resident_mib(), 100 * (cpu_seconds(server) - before) / seconds]
 
 
+def idle_brokers(settings: Settings) -> Table:
+    """Measures brokers whose partitions have one replica and no records."""
+    yield ["partitions on three brokers", "resident memory, MiB", "% of a core"]
+    topics, partitions, seconds = 10, settings.size(10_000, 10), settings.size(20, 0.2)
+    with servers.separate(settings.binary, brokers=3) as cluster:
+        for topic in range(topics):
+            cluster.run(f"topic create t{topic} --partitions {partitions} --replication-factor 1 --timeout-ms 120000")
+        brokers = [server for name, server in cluster.servers.items() if name.startswith("broker")]
+        time.sleep(seconds)
+        before = sum(map(cpu_seconds, brokers))
+        time.sleep(seconds)
+        used = sum(map(cpu_seconds, brokers)) - before
+        yield [topics * partitions, sum(broker.resident_mib() for broker in brokers), 100 * used / seconds]
+
+
 def restart(settings: Settings) -> Table:
     yield ["partitions that were just written to", "stop, s", "start after SIGKILL, s"]
     for partitions in settings.size([100, 10_000], [10]):

@@ -124,9 +124,9 @@ def racks(binary: Path, folder: Path) -> None:
         return [f"--rack={RACKS[broker]}", f"--metrics-listen={metrics[broker - 1]}"]
 
     with separate(binary, brokers=4, coordinators=1, kafka=True, broker_flags=flags) as cluster, ExitStack() as stack:
-        near = ",".join(cluster.bootstrap.split(",")[1::2])
+        near, bootstrap = ",".join(cluster.bootstrap.split(",")[1::2]), cluster.kafka_bootstrap()
         programs: dict[str, list[str | Path]] = {
-            name: ["env", f"READ={name}", "WRITTEN=written", "RACK=b", *kafka_programs[name][3:], cluster.kafka_bootstrap()]
+            name: ["env", f"READ={name}", "WRITTEN=written", "RACK=b", *kafka_programs[name][3:], bootstrap]
             for name in KAFKA_CLIENTS
         }
         programs["rust"] = [binary, "consume", "rust", "--group=rust", "--from-beginning", "--rack=b"]

@@ -5,6 +5,7 @@
 //	load BOOTSTRAP TOPIC delete 0
 //	load BOOTSTRAP TOPIC produce|consume RECORDS         prints the records per second
 //	load BOOTSTRAP TOPIC latency RECORDS                 writes 1,000 records per second; prints the p99 in us
+//	load BOOTSTRAP TOPIC delay RECORDS RACK              the same, but until a consumer in the rack has each record
 package main
 
 import (
@@ -35,7 +36,7 @@ func check(err error) {
 
 func main() {
 	if len(os.Args) < 5 {
-		log.Fatal("usage: load BOOTSTRAP TOPIC create|delete|produce|consume|latency NUMBER")
+		log.Fatal("usage: load BOOTSTRAP TOPIC create|delete|produce|consume|latency|delay NUMBER")
 	}
 	topic, action := os.Args[2], os.Args[3]
 	number, err := strconv.Atoi(os.Args[4])
@@ -52,6 +53,9 @@ func main() {
 		options = append(options, kgo.ConsumeTopics(topic))
 	case "latency":
 		options = append(options, kgo.ProducerLinger(0))
+	case "delay":
+		options = append(options, kgo.ProducerLinger(0), kgo.ConsumeTopics(topic), kgo.Rack(os.Args[5]),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 	}
 	client, err := kgo.NewClient(options...)
 	check(err)
@@ -72,7 +76,9 @@ func main() {
 	case "consume":
 		fmt.Println(consume(client, number))
 	case "latency":
-		fmt.Println(latency(client, value, number))
+		fmt.Println(latency(number, func() { write(client, value) }))
+	case "delay":
+		fmt.Println(delay(client, value, number))
 	default:
 		log.Fatalf("no action is named %s", action)
 	}
@@ -118,14 +124,26 @@ func consume(client *kgo.Client, count int) float64 {
 	return float64(read) / time.Since(began).Seconds()
 }
 
-// latency returns the p99 of the time until the acknowledgement, in microseconds.
-func latency(client *kgo.Client, value []byte, count int) int64 {
-	write(client, value)
+// delay returns the p99 of the time from a write until the client has read the record, in microseconds.
+func delay(client *kgo.Client, value []byte, count int) int64 {
+	// The consumer first finds the end of the log, and the replica in its rack.
+	warmUp, cancel := context.WithTimeout(background, 2*time.Second)
+	defer cancel()
+	client.PollFetches(warmUp)
+	return latency(count, func() {
+		client.Produce(background, kgo.SliceRecord(value), func(_ *kgo.Record, err error) { check(err) })
+		consume(client, 1)
+	})
+}
+
+// latency runs a step at most 1,000 times per second, and returns the p99 of its time in microseconds.
+func latency(count int, step func()) int64 {
+	step()
 	times, ticker := make([]time.Duration, count), time.NewTicker(time.Millisecond)
 	for index := range times {
 		<-ticker.C
 		began := time.Now()
-		write(client, value)
+		step()
 		times[index] = time.Since(began)
 	}
 	slices.Sort(times)

@@ -165,7 +165,9 @@ def fetch_sessions(peer: Peer) -> None:
         for label, moved, fields in steps:
             if (index := fields.pop("writes_to", None)) is not None:
                 peer.call("Produce", **write("sessions", batch(), index))
-            partitions = [{"partition": n, "fetch_offset": at, "partition_max_bytes": 1 << 20} for n, at in moved.items()]
+            partitions = [
+                {"partition": n, "fetch_offset": at, "partition_max_bytes": 1 << 20} for n, at in moved.items()
+            ]
             request: Message = {"session_id": session, "session_epoch": epoch}
             request["topics"] = [topic | {"partitions": partitions}] if moved else []
             answer = peer.call("Fetch", version, **request | fields)
