@@ -49,7 +49,7 @@ def idle_brokers(settings: Settings) -> Table:
     topics, partitions, seconds = 10, settings.size(10_000, 10), settings.size(20, 0.2)
     with servers.separate(settings.binary, brokers=3) as cluster:
         for topic in range(topics):
-            cluster.run(f"topic create t{topic} --partitions {partitions} --replication-factor 1 --timeout-ms 120000")
+            cluster.run(f"topic create t{topic} --partitions {partitions} --replication-factor 1")
         brokers = [server for name, server in cluster.servers.items() if name.startswith("broker")]
         time.sleep(seconds)
         before = sum(map(cpu_seconds, brokers))

@@ -17,11 +17,15 @@ def run(command: list[str]) -> str:
     return subprocess.check_output(command, text=True, timeout=servers.WAIT_LIMIT)
 
 
+def kafka_tool(side: Side, name: str, flags: str) -> str:
+    """Returns the output of one of Kafka's tools."""
+    return run(java("1g", f"org.apache.kafka.tools.{name}", "--bootstrap-server", side.bootstrap, *flags.split()))
+
+
 def end_to_end_ms(side: Side, topic: str, records: int) -> float:
     """Returns the average of Kafka's tool. It writes one record at a time, and reads all partitions."""
-    flags = f"--bootstrap-server {side.bootstrap} --topic {topic} --num-records {records}"
-    flags += " --producer-acks all --record-size 100"
-    output = run(java("1g", "org.apache.kafka.tools.EndToEndLatency", *flags.split()))
+    flags = f"--topic {topic} --num-records {records} --producer-acks all --record-size 100"
+    output = kafka_tool(side, "EndToEndLatency", flags)
     return float(re.findall(r"Avg latency: ([\d.]+)", output)[-1])
 
 
@@ -32,9 +36,10 @@ def many_partitions(settings: Settings) -> Table:
         for partitions in (1, settings.size(1_000, 10)):
             topic = f"of-{partitions}"
             for side in (first, second):
-                flags = f"--bootstrap-server {side.bootstrap} --create --topic {topic} --partitions {partitions}"
-                configs = [f"--config={setting}" for setting in side.topic_settings]
-                run(java("1g", "org.apache.kafka.tools.TopicCommand", *flags.split(), *configs))
+                kafka_tool(side, "TopicCommand", f"--create --topic {topic} --partitions {partitions}")
+                # TopicCommand refuses settings that Kafka does not have.
+                for setting in side.topic_settings:
+                    kafka_tool(side, "ConfigCommand", f"--alter --topic {topic} --add-config {setting}")
             records = settings.size(3_000, 20)
             turns = [[end_to_end_ms(side, topic, records) for side in (first, second)] for _ in range(1 + TURNS)]
             theirs, ours = map(median, zip(*turns[1:], strict=True))
