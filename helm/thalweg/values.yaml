@@ -284,7 +284,8 @@ broker:
     mode: podLabel
     # -- With mode fixed: the rack.
     value: ""
-    # -- Label that contains the zone.
+    # -- Label that contains the zone. Kubernetes copies only the zone and the region to pods, so any other label of
+    # the node needs the mode initContainer.
     label: topology.kubernetes.io/zone
     # -- With mode initContainer: an image with sh and kubectl.
     image: ""

@@ -125,7 +125,9 @@ async fn every_front_end_reads_in_its_own_rack() {
     await_serving(&api, 3).await;
     let consume = async |more: &[&str]| {
         let args = [&["consume", "t", "--from-beginning", "--max-records", "3"], more].concat();
-        assert_eq!(cluster.cli_at(1, &args).run().ok().text(), "v\nv\nv\n");
+        let output = cluster.cli_at(1, &args).run().ok();
+        assert_eq!(output.text(), "v\nv\nv\n");
+        assert_eq!(output.stderr.contains("no broker is in the rack"), more.contains(&"elsewhere"));
     };
     let http = async |path: &str| {
         let answer = Web(format!("127.0.0.1:{}", racks.ports[3])).call(&format!("GET {path}"), &[], "").await;

@@ -311,7 +311,7 @@ pub struct MemberArgs {
     pub member_id: Option<String>,
     /// Rack or zone of this program. It reads from in-sync replicas in that rack. If assignments are equally good
     /// otherwise, a member of a group gets partitions whose leader is there
-    #[arg(long, env = "THALWEG_RACK", value_name = "RACK")]
+    #[arg(long, env = "THALWEG_RACK", value_name = "RACK", help_heading = None)]
     pub rack: Option<String>,
     /// How partitions are assigned to members: uniform, range or roundrobin. The group uses the assignor that
     /// most members name

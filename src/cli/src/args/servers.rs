@@ -346,7 +346,8 @@ pub struct BrokerArgs {
     /// Folders for partitions, one per disk
     #[arg(long, env = "THALWEG_DATA_DIR", value_name = "DIR,...", value_delimiter = ',', required = true)]
     pub data_dir: Vec<PathBuf>,
-    /// Rack or zone of this broker. The replicas of a partition are spread over racks
+    /// Rack or zone of this broker. The replicas of a partition are spread over racks, and consumers can read in
+    /// their own rack
     #[arg(long, env = "THALWEG_RACK", value_name = "R")]
     pub rack: Option<String>,
     /// Id of the cluster. The broker refuses to join another cluster [default: the id that the controllers
@@ -365,7 +366,7 @@ pub struct BrokerArgs {
     #[arg(long, env = "THALWEG_SCAN_RATE", value_name = "BYTES", default_value_t = broker::DEFAULT_SCAN_RATE, value_parser = parse_bytes)]
     pub scan_rate: u64,
     /// Most bytes of records that are not on disk yet, for example 256MiB. From half of it on, producers and
-    /// replication are slowed down to the speed of the disks
+    /// replication are slowed down to the speed of the disks. With 0, each write waits until the earlier ones are on disk
     #[arg(long, env = "THALWEG_MAX_UNSYNCED_BYTES", value_name = "BYTES", default_value_t = broker::DEFAULT_MAX_UNSYNCED_BYTES, value_parser = parse_bytes)]
     pub max_unsynced_bytes: u64,
     /// Session timeout of brokers. Set the same value as --broker-session of the controllers

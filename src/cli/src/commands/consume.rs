@@ -32,6 +32,9 @@ async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     for topic in &args.topics {
         check_topic(&client, topic, &args).await?;
     }
+    if let Some(rack) = args.member.rack.as_deref().filter(|rack| !rack.is_empty()) {
+        note_unknown_rack(&client, rack).await;
+    }
     let mut printer = Printer::new(global, &args);
     if let Some(group) = &args.member.group {
         return member::run(&client, group, &args, printer).await;
@@ -43,6 +46,15 @@ async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     }
     printer.flush()?;
     printer.check_count(&args)
+}
+
+/// Prints a note if no broker is in the rack. A caller that may not list the brokers gets none.
+async fn note_unknown_rack(client: &Client, rack: &str) {
+    if let Ok(cluster) = client.admin().describe_cluster().await
+        && cluster.brokers.iter().all(|broker| broker.rack != rack)
+    {
+        eprintln!("note: no broker is in the rack {rack:?}, so all records come from the leaders");
+    }
 }
 
 /// Waits for a signal. Until this is called, a signal ends the process at once.

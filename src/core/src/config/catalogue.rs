@@ -131,7 +131,7 @@ catalogue! {
         "The number of replicas that must be in sync for an acks=all append to be accepted.";
     "preallocate" Kind::Bool, None, "false",
         Bool(flag) => config { config.preallocate = flag },
-        "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, none is reserved.";
+        "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, only a busy log reserves space: that of its next segment.";
     "retention.bytes" at_least(i64::MIN), Bytes, "-1",
         Int(number) => config { config.retention_bytes = unless_negative(number).map(|number| number as u64) },
         "The maximum size of a partition. When it is exceeded, the oldest segments are deleted. A negative value sets no limit.";
@@ -140,7 +140,7 @@ catalogue! {
         "How long records are kept after they were written, regardless of their timestamps. A segment is deleted when its last record reaches this age.";
     "segment.bytes" between(MIN_SEGMENT_BYTES, MAX_I32), Bytes, "1073741824",
         Int(number) => config { config.segment_bytes = number as u64 },
-        "The size of a segment file at which the next segment is started.";
+        "The size of a segment file at which the next segment is started. With write.caching, a log that becomes busy can start it earlier.";
     "segment.index.bytes" between(4, MAX_I32), Bytes, "10485760",
         Int(number) => config { config.segment_index_bytes = number.max(MIN_INDEX_BYTES) as u64 },
         "The maximum size of a segment's index files. When an index is full, the next segment is started.";
