@@ -47,13 +47,13 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::CommitBeforeDurable => 19,
-        Bug::WriteWithoutJoining => 18,
-        Bug::MarkerBeforeDecision => 10,
-        Bug::NextMarkerDecides => 9,
+        Bug::CommitBeforeDurable => 21,
+        Bug::WriteWithoutJoining => 20,
+        Bug::MarkerBeforeDecision | Bug::NextMarkerDecides => 12,
+        Bug::MoveBeforeGivenBack => 8,
         Bug::UnfencedOwner => 7,
-        Bug::AckBeforeSync | Bug::MoveBeforeGivenBack => 4,
-        Bug::HighWatermarkAhead => 3,
+        Bug::AckBeforeSync => 5,
+        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
         | Bug::TrustsAbortIndex
