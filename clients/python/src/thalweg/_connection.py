@@ -14,7 +14,14 @@ from typing import Any, NamedTuple, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from ._environment import note_inherited_channel, prepare_grpc, proxy_for, running_calls, uses_gevent
+from ._environment import (
+    note_closed_channel,
+    note_inherited_channel,
+    prepare_grpc,
+    proxy_for,
+    running_calls,
+    uses_gevent,
+)
 from ._errors import Error, copy, from_status, log
 from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
@@ -210,6 +217,8 @@ class Connection:
             self._is_closed = True
             if self._current:
                 self._current.channel.close()
+        if self._has_connected:
+            note_closed_channel()
         clock.users.discard(self)
         self.failures.flush()
 
