@@ -47,12 +47,13 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 /// Returns the seed that has found a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
+        Bug::MarkerBeforeDecision => 22,
         Bug::CommitBeforeDurable => 21,
         Bug::WriteWithoutJoining => 20,
-        Bug::MarkerBeforeDecision | Bug::NextMarkerDecides => 12,
+        Bug::NextMarkerDecides => 13,
         Bug::MoveBeforeGivenBack => 8,
         Bug::UnfencedOwner => 7,
-        Bug::AckBeforeSync => 5,
+        Bug::AckBeforeSync => 6,
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd
