@@ -31,6 +31,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a client waits for an answer. A join waits for the other members too.
 const PATIENCE: Duration = Duration::from_secs(12);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// A broker drops a fetch session that is not used for this time.
+const SESSION_IDLE: Duration = Duration::from_secs(120);
 
 /// Starts the clients of one machine. The tasks that are returned end when the run must finish.
 pub fn start(
@@ -65,6 +67,8 @@ pub(super) struct Client {
     rack: String,
     /// The connection's fetch session: its id, its next epoch, and what it reads.
     session: Option<(i32, i32, FetchTopic)>,
+    /// When the last fetch was sent.
+    fetched_at: Instant,
 }
 
 /// A partition with its topic and index.
@@ -77,6 +81,7 @@ impl Client {
             run_state: Rc::clone(run_state),
             rack: if dice.chance(75) { rack(dice.next()) } else { String::new() },
             session: None,
+            fetched_at: Instant::now(),
             dice,
             brokers: brokers.to_vec(),
             connection: None,
@@ -241,7 +246,12 @@ impl Client {
                 .topics
                 .retain(|topic| topic.partitions[0].fetch_offset != known.partitions[0].fetch_offset);
         }
+        let last_fetched_at = std::mem::replace(&mut self.fetched_at, Instant::now());
         let mut answer = self.call(12, &request).await?;
+        if answer.error_code == code::FETCH_SESSION_ID_NOT_FOUND && last_fetched_at.elapsed() >= SESSION_IDLE
+        {
+            return Some(Vec::new());
+        }
         assert_eq!(answer.error_code, 0, "the broker has lost a session");
         self.session = Some((answer.session_id, request.session_epoch + 1, wanted));
         let Some(mut topic) = answer.responses.pop() else { return Some(Vec::new()) };
