@@ -236,6 +236,11 @@ async fn a_producer_goes_on_after_its_transaction_has_timed_out() {
 async fn a_restored_topic_learns_the_outcome_that_it_has_missed_in_a_shared_epoch() {
     let (mut dev, api) = start().await;
     api.create_topic("other", 1, &[]).await;
+    // The transaction names a version of the metadata that the new controller does not reach.
+    for days in 1..=30 {
+        let retention = format!("retention.ms={}", days * 86_400_000_u64);
+        dev.cli(&["topic", "alter", "other", "--config", &retention]).run().ok();
+    }
     let mut producer = Producer::open(&api, false, 600_000).await;
     producer.write("aborted").await;
     assert_eq!(producer.end(false).await, 0);
