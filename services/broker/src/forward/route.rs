@@ -26,8 +26,7 @@ pub enum Route {
 pub fn route(forwarder: &Forwarder, topic: &str, partition: i32) -> Route {
     let leader = {
         let image = forwarder.engine.metadata.image();
-        let found = image.topic(topic).and_then(|topic| topic.partition(PartitionId(partition)).cloned());
-        found.map(|partition| partition.leader)
+        image.topic(topic).and_then(|topic| Some(topic.partition(PartitionId(partition))?.leader))
     };
     match leader {
         Some(leader) if leader != BrokerId::NONE && leader != forwarder.config.node_id => {

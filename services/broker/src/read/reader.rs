@@ -24,7 +24,9 @@ use std::sync::atomic::Ordering;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
-use thalweg_partition::read::{Batches, Read, ReadLimits, divergence, read, wait_until_settled};
+use thalweg_partition::read::{
+    Batches, Read, ReadLimits, divergence, read, readable_end, wait_until_settled,
+};
 use thalweg_partition::replicas::{LeaderContact, Partition, Registration, Waiter};
 use thalweg_proto::ApiError;
 use tokio::sync::Semaphore;
@@ -168,6 +170,12 @@ impl<T> Reader<T> {
             Key::try_from(self.slots.len() - 1).expect("a reader has no more partitions than a cluster")
         });
         let registration = partition.register(self.waiter.slot(key));
+        // Records that are in the log already send no notification, so look for them after the registration.
+        // Kafka's clients also need the log's offsets, and a follower must hear from its leader first.
+        let is_quiet = self.bound.hides()
+            && follower.is_none()
+            && wanted.offset == readable_end(&partition, self.bound)
+            && partition.leading().is_some();
         self.last_turn += 1;
         let slot = Slot {
             value,
@@ -180,8 +188,9 @@ impl<T> Reader<T> {
             reading: None,
         };
         self.slots[key as usize] = Some(slot);
-        // Records that are in the log already send no notification.
-        self.read_again(key);
+        if !is_quiet {
+            self.read_again(key);
+        }
         Ok(key)
     }
 

@@ -782,3 +782,20 @@ async fn an_unread_answer_counts_and_blocks_only_large_ones() {
     };
     tokio::time::timeout(TEST_TIMEOUT, free).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_short_poll_gets_the_records_of_a_slow_disk() {
+    let GroupSetup { cluster, groups: _groups, coordinator: _coordinator } = &setup(1).await;
+    cluster.topic("t", 2, &[]).await;
+    let mut member = Poller::join(cluster, options("")).await;
+    assert_eq!(member.poll(cluster).await.partition_count, 2);
+    fill(cluster, 0, &["slow"]).await;
+    cluster.storage.close_gate_for_reads("t-0");
+    let open_later = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        cluster.storage.open_gate();
+    };
+    let short = v1::PollRequest { max_wait_ms: Some(50), ..member.request() };
+    let (answer, ()) = tokio::join!(member.poll_with(cluster, short), open_later);
+    assert_eq!(Vec::from_iter(answer.partitions.iter().map(|data| data.next_offset)), [1]);
+}
