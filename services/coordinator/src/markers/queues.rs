@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::transaction::{ProducerIdentity, TransactionalId};
-use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, PartitionId, TopicPartition};
+use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::v1;
 
@@ -44,7 +44,15 @@ pub struct MarkerQueues {
     paused: BTreeSet<(Duration, Key)>,
     requests: HashMap<u64, Sent>,
     next_request: u64,
+    /// Whether a marker has begun to wait for newer metadata.
+    needs_version: bool,
+    /// The orders for which the controllers were asked.
+    checked: Checked,
 }
+
+/// The orders that were added before the controllers were asked for the version of their metadata.
+#[derive(Debug, Clone, Copy)]
+pub struct Checked(u64);
 
 #[derive(Debug)]
 struct Order {
@@ -130,6 +138,8 @@ impl MarkerQueues {
             paused: BTreeSet::new(),
             requests: HashMap::new(),
             next_request: 0,
+            needs_version: false,
+            checked: Checked(0),
         }
     }
 
@@ -176,6 +186,30 @@ impl MarkerQueues {
         moved.iter().filter_map(|key| self.place(key, image, now)).collect()
     }
 
+    /// If a marker waits for newer metadata, ask the controllers for their version, and pass it with the result to
+    /// [`version_is`](Self::version_is).
+    pub fn take_version_check(&mut self) -> Option<Checked> {
+        std::mem::take(&mut self.needs_version).then(|| {
+            self.checked = Checked(self.next_order);
+            self.checked
+        })
+    }
+
+    /// Takes the controllers' version. An order with a newer one is from before they were restored, and must not wait
+    /// for it.
+    pub fn version_is(
+        &mut self,
+        checked: Checked,
+        current: MetadataVersion,
+        image: &MetadataImage,
+        now: Duration,
+    ) -> Vec<Receipt> {
+        for (_, Order { order, .. }) in self.orders.iter_mut().filter(|(number, _)| **number < checked.0) {
+            order.metadata_version = order.metadata_version.min(current);
+        }
+        self.image_changed(image, now)
+    }
+
     /// Puts a marker into the queue of its partition's leader.
     fn place(&mut self, key: &Key, image: &MetadataImage, now: Duration) -> Option<Receipt> {
         let order = &self.orders.get(&key.0)?.order;
@@ -183,6 +217,7 @@ impl MarkerQueues {
         if partition.is_none() && image.version() >= order.metadata_version {
             return self.settle(key, false);
         }
+        self.needs_version |= partition.is_none() && key.0 >= self.checked.0;
         let leader = partition.map(|partition| partition.leader).filter(|leader| *leader != BrokerId::NONE);
         self.unqueue(key);
         let place = self.markers.get_mut(key)?;

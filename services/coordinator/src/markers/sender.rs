@@ -5,13 +5,15 @@ use crate::leaders::{ChannelUse, Leader};
 use crate::mailboxes::Message;
 use crate::node::Node;
 use crate::transactions::TransactionCall;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId};
+use thalweg_client::controllers::{Controllers, Repeat, timed};
+use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, PartitionId};
 use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::DescribeQuorumRequest;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_runtime::BatchHistory;
 use tokio::sync::mpsc;
@@ -29,18 +31,28 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
     let intervals = &node.config.intervals;
     let mut queues = MarkerQueues::new(Pauses { first: intervals.retry_first, most: intervals.retry_most });
     let mut metadata = node.metadata.watch();
-    let mut answers = FuturesUnordered::new();
+    let (mut answers, mut versions) = (FuturesUnordered::new(), FuturesUnordered::new());
     let (mut taken, mut history) = (Vec::with_capacity(MAX_ORDERS_AT_ONCE), BatchHistory::default());
     loop {
         let is_owned = |shard, epoch| node.transactions.is_open(shard, epoch);
         for request in queues.next_requests(node.now().mono, is_owned) {
             answers.push(write(&node, request));
         }
+        if versions.is_empty() {
+            versions.extend(
+                queues
+                    .take_version_check()
+                    .map(|checked| current_version(&node).map(move |current| (checked, current))),
+            );
+        }
         let wake = queues.next_wake().map(|at| node.started + at);
         let receipts = tokio::select! {
             () = node.shutdown.triggered() => return,
             Some((number, answer)) = answers.next(), if !answers.is_empty() => {
                 queues.answered(number, answer, node.now().mono)
+            }
+            Some((checked, current)) = versions.next(), if !versions.is_empty() => {
+                queues.version_is(checked, current, &node.metadata.snapshot(), node.now().mono)
             }
             count = orders.recv_many(&mut taken, MAX_ORDERS_AT_ONCE) => {
                 if count == 0 {
@@ -59,6 +71,23 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
             () = sleep_until(wake) => Vec::new(),
         };
         deliver(&node, receipts);
+    }
+}
+
+/// The version of the controllers' metadata at this moment. Retries until they answer.
+async fn current_version(node: &Node) -> MetadataVersion {
+    let (within, mut backoff) = (node.controllers.timing().call, node.config.intervals.backoff());
+    loop {
+        let call = node.controllers.call(Repeat::Safe, within, |target| {
+            let mut client = Controllers::client(&target.channel);
+            let request = timed(DescribeQuorumRequest { current: true, ..Default::default() }, within);
+            async move { Ok(client.describe_quorum(request).await?.into_inner().metadata_version) }
+        });
+        match call.await {
+            Ok(Some(version)) => return MetadataVersion(version),
+            answer => tracing::debug!(?answer, "could not get the version of the metadata; retrying"),
+        }
+        tokio::time::sleep(backoff.next_pause(rand::random())).await;
     }
 }
 

@@ -6,11 +6,9 @@ use crate::leaders::{ChannelUse, Leader};
 use crate::node::Node;
 use bytes::Bytes;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
 use thalweg_core::batch::{BatchError, BatchIter};
 use thalweg_core::group::records::RecordError;
-use thalweg_core::{ErrorCode, MetadataVersion, Offset, TopicPartition};
-use thalweg_proto::internal::v1::DescribeQuorumRequest;
+use thalweg_core::{ErrorCode, Offset, TopicPartition};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, Detail, v1};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -83,10 +81,6 @@ pub async fn load<M: ShardMachine>(
                 let took = begun.elapsed();
                 node.counters.loads.record(took);
                 tracing::debug!(shard = %at, records = stats.records, bytes = stats.bytes, duration = ?took, "shard loaded");
-                drop(permit);
-                if machine.newest_metadata() > node.metadata.snapshot().version() {
-                    machine.limit_metadata(current_metadata(node).await);
-                }
                 return machine;
             }
             Err(damage) => {
@@ -94,23 +88,6 @@ pub async fn load<M: ShardMachine>(
                 permit.release_while(tokio::time::sleep(DAMAGED_PAUSE)).await;
             }
         }
-    }
-}
-
-/// The version of the controllers' metadata at this moment. Retries until they answer.
-async fn current_metadata(node: &Node) -> MetadataVersion {
-    let (within, mut backoff) = (node.controllers.timing().call, node.config.intervals.backoff());
-    loop {
-        let call = node.controllers.call(Repeat::Safe, within, |target| {
-            let mut client = Controllers::client(&target.channel);
-            let request = timed(DescribeQuorumRequest { current: true, ..Default::default() }, within);
-            async move { Ok(client.describe_quorum(request).await?.into_inner().metadata_version) }
-        });
-        match call.await {
-            Ok(version) => return version.map_or(node.metadata.snapshot().version(), MetadataVersion),
-            Err(error) => tracing::debug!(%error, "could not get the version of the metadata; retrying"),
-        }
-        tokio::time::sleep(backoff.next_pause(rand::random())).await;
     }
 }
 

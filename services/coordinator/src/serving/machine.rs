@@ -3,9 +3,9 @@
 use crate::shard::{CallId, ClusterTopics, Now, WriteId};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_core::LeaseEpoch;
 use thalweg_core::group::records::RecordError;
 use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{LeaseEpoch, MetadataVersion};
 use thalweg_proto::internal::v1::group_reply::Reply;
 
 /// An encoded record: key and value.
@@ -39,15 +39,6 @@ pub trait ShardMachine: Sized + Send + 'static {
     ///
     /// Errors: the record is damaged.
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError>;
-    /// The newest version of the metadata that the replayed records name.
-    fn newest_metadata(&self) -> MetadataVersion {
-        MetadataVersion(0)
-    }
-    /// The metadata is at this version. Records that name a newer one were written before the controllers were
-    /// restored, so the shard must not wait for that version.
-    fn limit_metadata(&mut self, current: MetadataVersion) {
-        let _ = current;
-    }
     /// Starts the shard after it is loaded.
     fn start(&mut self, now: Now);
     /// If set, this lease cannot be used: the shard needs one with an epoch above this one.

@@ -52,9 +52,7 @@ use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::transaction::records::encode;
 use thalweg_core::transaction::{TransactionRecord, TransactionalId};
-use thalweg_core::{
-    CoordinatorId, ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, ProducerId, Timestamp,
-};
+use thalweg_core::{CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, ProducerId, Timestamp};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use trace::TracedStep;
 
@@ -294,17 +292,6 @@ impl ShardMachine for TransactionShard {
             None => drop(self.ids.remove(&record.id)),
         }
         Ok(())
-    }
-
-    fn newest_metadata(&self) -> MetadataVersion {
-        let states = self.ids.values().filter_map(|entry| entry.state.as_ref());
-        states.map(|state| state.metadata_version).max().unwrap_or(MetadataVersion(0))
-    }
-
-    fn limit_metadata(&mut self, current: MetadataVersion) {
-        for state in self.ids.values_mut().filter_map(|entry| entry.state.as_mut()) {
-            state.metadata_version = state.metadata_version.min(current);
-        }
     }
 
     /// Goes on timing open transactions from their stored start. Sends the markers of all decided ones again:

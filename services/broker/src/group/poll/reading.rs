@@ -27,24 +27,23 @@ const MIN_BYTES: usize = 64 << 10;
 const SHORT_OFFSETS_WAIT: Duration = Duration::from_millis(100);
 /// The pause between two heartbeats of a waiting poll if the first one brought no news.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(500);
-/// How long a poll waits for data before it begins to hold a heartbeat. A busy member needs none.
-const HEARTBEAT_DELAY: Duration = Duration::from_millis(20);
 
 impl Polling<'_> {
     /// Reads until there is data or a change of the assignment, or the time is over.
     pub(super) async fn read(&mut self, wanted: &PollLimits) -> Result<ReadResult, ApiError> {
         let (partitions, unresolved) = (Vec::new(), Vec::new());
         let mut found = ReadResult { partitions, unresolved, charge: self.groups.answers.charge(0) };
-        // Whether the records that are there have not been looked for yet.
-        let mut is_first = true;
+        // First read what is there. A busy member needs no held heartbeat.
+        let mut waits = false;
         loop {
             self.resolve(wanted, &mut found).await?;
-            let at_once = (is_first && wanted.min_bytes > 1) || self.is_over(wanted);
+            let at_once =
+                !waits || self.has_changes() || wanted.min_bytes == 0 || Instant::now() >= wanted.until;
             let request = self.fetch_request(wanted, at_once);
             let fetched = match (request, at_once) {
                 (Some(request), true) => Some(self.fetch(request).await),
                 (None, true) => None,
-                (request, false) => match self.wait(request, wanted, is_first).await? {
+                (request, false) => match self.wait(request, wanted).await? {
                     Waited::Fetched(fetched) => Some(fetched),
                     Waited::Changed(answer) => {
                         self.apply_answer(&answer)?;
@@ -62,7 +61,8 @@ impl Polling<'_> {
                 Some(fetched) => self.add_fetched(fetched?, wanted, &mut found).await?,
                 None => false,
             };
-            if !read_again && (!found.partitions.is_empty() || self.is_over(wanted)) {
+            let is_over = self.has_changes() || wanted.min_bytes == 0 || Instant::now() >= wanted.until;
+            if !read_again && (!found.partitions.is_empty() || is_over) {
                 if found.partitions.is_empty() && self.cursor.partitions.len() > MAX_PARTITIONS {
                     // The next poll starts with the partitions that this one did not ask for.
                     self.cursor.rotation = self.cursor.rotation.wrapping_add(MAX_PARTITIONS as u32);
@@ -70,13 +70,8 @@ impl Polling<'_> {
                 found.partitions.append(&mut found.unresolved);
                 return Ok(found);
             }
-            is_first = read_again;
+            waits = !read_again;
         }
-    }
-
-    /// Whether the poll must not wait any more.
-    fn is_over(&self, wanted: &PollLimits) -> bool {
-        self.has_changes() || wanted.min_bytes == 0 || Instant::now() >= wanted.until
     }
 
     /// Finds the start offsets of new partitions. If that fails for a partition, the next poll tries again.
@@ -172,15 +167,8 @@ impl Polling<'_> {
         fetch(self.groups, self.caller, request).await
     }
 
-    /// Waits for data, and sends heartbeats meanwhile. The first fetch is not given up when the time is over: a short
-    /// poll would never get records from a slow disk or another broker.
-    async fn wait(
-        &self,
-        request: Option<v1::FetchRequest>,
-        wanted: &PollLimits,
-        is_first: bool,
-    ) -> Result<Waited, ApiError> {
-        let needs_answer = is_first && request.is_some();
+    /// Waits for data, and sends heartbeats meanwhile.
+    async fn wait(&self, request: Option<v1::FetchRequest>, wanted: &PollLimits) -> Result<Waited, ApiError> {
         let fetching = async {
             match request {
                 Some(request) => fetch(self.groups, self.caller, request).await,
@@ -196,15 +184,14 @@ impl Polling<'_> {
             () = self.groups.engine.shutdown.triggered() => Err(thalweg_partition::errors::shutting_down()),
             fetched = &mut fetching => Ok(Waited::Fetched(fetched)),
             changed = self.hold_heartbeats(wanted.until) => changed.map(Waited::Changed),
-            () = &mut end, if !needs_answer => Ok(Waited::TimeIsOver),
+            () = &mut end => Ok(Waited::TimeIsOver),
         }
     }
 
     /// Sends held heartbeats until an answer has a change. Returns an error if the member is not in the group
-    /// any more. Sends none after `until`.
+    /// any more.
     async fn hold_heartbeats(&self, until: Instant) -> Result<v1::HeartbeatResponse, ApiError> {
-        tokio::time::sleep(HEARTBEAT_DELAY).await;
-        while Instant::now() < until {
+        loop {
             let started = Instant::now();
             let left = until.saturating_duration_since(started);
             let wait = left.min(check::longest_wait(self.cursor.session)).min(self.cursor.session / 3);
@@ -226,7 +213,6 @@ impl Polling<'_> {
                 tokio::time::sleep(HEARTBEAT_PAUSE.min(left)).await;
             }
         }
-        std::future::pending().await
     }
 
     /// Adds the fetched data to the answer. Returns `true` if the poll should read again at once from other
