@@ -6,7 +6,7 @@ use thalweg_core::config::Overrides;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{RecoveredPartition, RestoreTopic};
 use thalweg_core::metadata::recovery::{Choice, ElectionConditions, choose};
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::metadata::shards::{TRANSACTIONS_TOPIC, is_reserved};
 use thalweg_core::metadata::{MetadataImage, PartitionImage};
 use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
@@ -130,10 +130,12 @@ pub fn plan_restore(
     let somewhere = replicas.iter().find(|replicas| !replicas.is_empty()).cloned().unwrap_or_default();
     replicas.iter_mut().filter(|replicas| replicas.is_empty()).for_each(|empty| *empty = somewhere.clone());
     let is_known = newest.known_at.get() > 0;
+    // A broker may have stopped before it saved metadata with this topic.
+    let internal = newest.internal || (!is_known && new_name.is_none() && is_reserved(name.as_str()));
     Ok(RestoreTopic {
         id,
         name: new_name.unwrap_or_else(|| name.clone()),
-        internal: newest.internal,
+        internal,
         overrides: if is_known { newest.overrides.clone() } else { keep_all(name) },
         replicas,
         skip_producer_ids: 0,
@@ -241,5 +243,17 @@ mod tests {
         let planned = plan_restore(&image(&[1, 2]), ID, &holders, None, false).unwrap();
         assert_eq!(replicas(&planned), [vec![1, 2], vec![2]]);
         assert_eq!(planned.overrides["retention.ms"], "-1");
+    }
+
+    #[test]
+    fn an_internal_topic_without_saved_metadata_is_restored_as_internal() {
+        let is_internal = |name: &str, new_name: Option<&str>| {
+            let topic =
+                SetAsideTopic { name: TopicName::new(name).unwrap(), ..aside(0, &[(0, &[]), (1, &[])]) };
+            let new_name = new_name.map(|name| TopicName::new(name).unwrap());
+            plan_restore(&image(&[1]), ID, &[(BrokerId(1), &topic)], new_name, false).unwrap().internal
+        };
+        assert!(is_internal(OFFSETS_TOPIC, None) && is_internal(TRANSACTIONS_TOPIC, None));
+        assert!(!is_internal("t", None) && !is_internal(OFFSETS_TOPIC, Some("copy")));
     }
 }
