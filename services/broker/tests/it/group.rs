@@ -799,3 +799,24 @@ async fn a_short_poll_gets_the_records_of_a_slow_disk() {
     let (answer, ()) = tokio::join!(member.poll_with(cluster, short), open_later);
     assert_eq!(Vec::from_iter(answer.partitions.iter().map(|data| data.next_offset)), [1]);
 }
+
+#[tokio::test]
+async fn a_poll_waits_for_min_bytes_and_then_returns_what_is_there() {
+    let GroupSetup { cluster, groups: _groups, coordinator: _coordinator } = &setup(1).await;
+    cluster.topic("t", 1, &[]).await;
+    let mut member = Poller::join(cluster, options("")).await;
+    assert_eq!(member.poll(cluster).await.partition_count, 1);
+    fill(cluster, 0, &["small"]).await;
+    let request = v1::PollRequest { min_bytes: Some(500), max_wait_ms: Some(20_000), ..member.request() };
+    let write_later = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        fill(cluster, 0, &[&"x".repeat(500)]).await;
+    };
+    let (answer, ()) = tokio::join!(member.poll_with(cluster, request), write_later);
+    assert_eq!(values(&answer.partitions).len(), 2);
+    for _ in 0..10 {
+        fill(cluster, 0, &["small"]).await;
+        let request = v1::PollRequest { min_bytes: Some(500), max_wait_ms: Some(20), ..member.request() };
+        assert_eq!(values(&member.poll_with(cluster, request).await.partitions).len(), 1);
+    }
+}

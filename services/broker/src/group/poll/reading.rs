@@ -33,8 +33,8 @@ impl Polling<'_> {
     pub(super) async fn read(&mut self, wanted: &PollLimits) -> Result<ReadResult, ApiError> {
         let (partitions, unresolved) = (Vec::new(), Vec::new());
         let mut found = ReadResult { partitions, unresolved, charge: self.groups.answers.charge(0) };
-        // First read what is there. A busy member needs no held heartbeat.
-        let mut waits = false;
+        // If any record is enough, first read what is there. A busy member then needs no held heartbeat.
+        let mut waits = wanted.min_bytes > 1;
         loop {
             self.resolve(wanted, &mut found).await?;
             let at_once =
@@ -54,6 +54,8 @@ impl Polling<'_> {
                         }
                         continue;
                     }
+                    // The fetch may have found less than `min_bytes`.
+                    Waited::TimeIsOver if wanted.min_bytes > 1 => continue,
                     Waited::TimeIsOver => None,
                 },
             };
