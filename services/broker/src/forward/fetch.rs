@@ -46,6 +46,9 @@ pub async fn fetch(
         request.rack.clear();
         request.partitions.iter_mut().for_each(|wanted| wanted.accepts_follower = false);
     }
+    let max_wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_MAX_WAIT_MS).into());
+    let capped = |until: Instant| deadline.map_or(until, |deadline| until.min(deadline));
+    let wait_until = capped(Instant::now() + max_wait);
     if is_local(forwarder, &request) {
         if request.routing() == v1::Routing::LeaderOnly {
             return read::fetch::fetch(&forwarder.local, request, deadline).await;
@@ -65,9 +68,6 @@ pub async fn fetch(
             }
         }
     }
-    let max_wait = Duration::from_millis(request.max_wait_ms.unwrap_or(DEFAULT_MAX_WAIT_MS).into());
-    let capped = |until: Instant| deadline.map_or(until, |deadline| until.min(deadline));
-    let wait_until = capped(Instant::now() + max_wait);
     let mut retry = LeaderRetry::new(&forwarder.engine, capped(wait_until.max(Instant::now() + LEADER_WAIT)));
     let is_single = request.partitions.len() == 1;
     let mut uses_followers = true;

@@ -209,6 +209,13 @@ impl Answer {
             }
         };
         let (bytes, has_more) = (batches.bytes(), batches.has_more());
+        // A read that an earlier call has begun had only the room that was left in that answer.
+        let had_no_room = bytes == 0
+            && has_more
+            && batches.next_offset == from
+            && place.is_none()
+            && !self.has_records
+            && !self.is_out_of_memory;
         let may_go_on = has_more && batches.next_offset > from && !batches.must_end;
         reader.advance(key, batches.next_offset, batches.records, bytes);
         self.held.grow(bytes);
@@ -218,12 +225,12 @@ impl Answer {
         self.has_records |= batches.records > 0 || (self.terms.fills && bytes > 0);
         self.put(key, from, Ok(batches));
         // A read stops at the end of a segment.
-        let goes_on = may_go_on
-            && match (self.terms.fills, bytes) {
-                (true, 0) => !self.is_enough() && Instant::now() < self.terms.until,
-                (true, _) => true,
-                (false, _) => bytes > 0 && self.held.bytes() < self.terms.min_bytes,
-            };
+        let wants_more = match (self.terms.fills, bytes) {
+            (true, 0) => !self.is_enough() && Instant::now() < self.terms.until,
+            (true, _) => true,
+            (false, _) => bytes > 0 && self.held.bytes() < self.terms.min_bytes,
+        };
+        let goes_on = had_no_room || (may_go_on && wants_more);
         match goes_on {
             true if bytes == 0 => reader.read_again(key),
             true => reader.read_first(key),

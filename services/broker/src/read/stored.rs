@@ -77,6 +77,8 @@ impl Fetcher {
         share.resize(size(sessions, redirected.len()));
 
         if !local.answers.has_room() {
+            // Otherwise it could wait for memory that it holds itself.
+            session.cancel_reads();
             let _ = tokio::time::timeout_at(until, local.answers.room()).await;
         }
         let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);

@@ -133,7 +133,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
         advertise: args.advertise.map(|advertise| advertise.to_string()),
         internal_listen,
         internal_advertise: args.internal_advertise.map(|advertise| advertise.to_string()),
-        rack: args.rack,
+        rack: args.rack.filter(|rack| !rack.is_empty()),
         cluster_id: args.cluster_id.map(|id| ClusterId(id.into())),
         replication: ReplicationConfig {
             lag_time_max: args.replica_lag_time_max,
