@@ -23,6 +23,8 @@ KAFKA_CLIENTS = ("java", "librdkafka", "franz-go", "sarama")
 PARTITIONS = 3
 # The least part of its bytes that each consumer must read in its rack.
 IN_RACK = 0.95
+# The memory of the fetch sessions of Java and franz-go. librdkafka and sarama have no sessions.
+SESSION_BYTES = 2 * PARTITIONS * 400
 
 
 class Racks:
@@ -72,13 +74,15 @@ class Racks:
                 sys.exit(f"failed: {what}: the parts that are read in the rack are {parts}")
         if not may_skip and (skipping := [client.name for client in self.clients if lacks(client, written)]):
             sys.exit(f"failed: {what}: records were skipped by {', '.join(skipping)}")
+        near = [broker for broker, rack in RACKS.items() if rack == "b"]
+        sessions = sum(self._metric(broker, "thalweg_broker_budget_bytes", "fetch_sessions") for broker in near)
+        if sessions < SESSION_BYTES:
+            sys.exit(f"failed: {what}: the fetch sessions in the rack have only {sessions} bytes")
         print(f"{what}: {min(parts.values()):.0%} in the rack after {time.monotonic() - start:.0f} s", flush=True)
 
     def start(self) -> None:
-        """The follower in the rack serves all, and has fetch sessions."""
+        """The follower in the rack serves all."""
         self._settle("start")
-        if not self._metric(2, "thalweg_broker_budget_bytes", 'budget="fetch_sessions"'):
-            sys.exit("failed: the follower has no fetch session")
 
     def restart(self) -> None:
         """Each broker is stopped and started."""
