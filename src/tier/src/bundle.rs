@@ -1,0 +1,117 @@
+//! The bundle: all that belongs to a segment besides its batches.
+//!
+//! ```text
+//!   | aborted transactions of chunk 1 | of chunk 2 | ... | end state | index |
+//! ```
+//! Each part is read by itself. A reader needs the index, and only for committed records the aborted transactions of
+//! the chunks that it reads. It never looks at later segments.
+
+use crate::encoding::{Extent, decode_list, encode_list};
+use bytes::{Buf, BufMut, Bytes};
+use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use thalweg_log::AbortedTransaction;
+use thalweg_log::leader_epoch::EpochStart;
+
+/// Whole batches that are downloaded and checked together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Chunk {
+    /// The offset after its last record.
+    pub end: Offset,
+    pub max_timestamp: Timestamp,
+    /// Its place in the `.log` object.
+    pub batches: Extent,
+    /// The aborted transactions with records or their marker in it. Empty if there is none.
+    pub aborted: Extent,
+}
+
+/// Where the parts of a segment are.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Index {
+    /// In the order of their offsets.
+    pub chunks: Vec<Chunk>,
+    pub end_state: Extent,
+}
+
+/// The size of a chunk's entry in the index.
+const CHUNK_ENTRY_BYTES: usize = 16 + 2 * Extent::BYTES;
+
+impl Index {
+    /// The number of chunks in the index at this place. At least one.
+    pub fn count_chunks(index: Extent) -> usize {
+        (index.len as usize / CHUNK_ENTRY_BYTES).max(1)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.end_state.encode(&mut out);
+        encode_list(&mut out, &self.chunks, |chunk, out| {
+            out.put_i64(chunk.end.get());
+            out.put_i64(chunk.max_timestamp.as_millis());
+            chunk.batches.encode(out);
+            chunk.aborted.encode(out);
+        });
+        out
+    }
+
+    pub fn decode(mut bytes: Bytes) -> Option<Index> {
+        let end_state = Extent::decode(&mut bytes)?;
+        let chunks = decode_list(&mut bytes, CHUNK_ENTRY_BYTES, |bytes| {
+            let (end, max_timestamp) = (Offset(bytes.get_i64()), Timestamp(bytes.get_i64()));
+            Some(Chunk {
+                end,
+                max_timestamp,
+                batches: Extent::decode(bytes)?,
+                aborted: Extent::decode(bytes)?,
+            })
+        })?;
+        chunks.is_sorted_by(|a, b| a.end < b.end).then_some(Index { chunks, end_state })
+    }
+}
+
+/// Encodes the aborted transactions of a chunk. Without any, there are no bytes.
+pub fn encode_aborted(aborted: &[AbortedTransaction]) -> Vec<u8> {
+    let fields = |one: &AbortedTransaction| {
+        [one.producer_id.get(), one.first_offset.get(), one.last_offset.get(), one.next_undecided.get()]
+    };
+    aborted.iter().flat_map(fields).flat_map(i64::to_be_bytes).collect()
+}
+
+/// Reads the result of [`encode_aborted`].
+pub fn decode_aborted(bytes: Bytes) -> Option<Vec<AbortedTransaction>> {
+    let (entries, []) = bytes.as_chunks::<32>() else { return None };
+    let decode = |mut entry: &[u8]| AbortedTransaction {
+        producer_id: ProducerId(entry.get_i64()),
+        first_offset: Offset(entry.get_i64()),
+        last_offset: Offset(entry.get_i64()),
+        next_undecided: Offset(entry.get_i64()),
+    };
+    Some(entries.iter().map(|entry| decode(entry)).collect())
+}
+
+/// What a new replica needs to begin its log at the end of a segment.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct EndState {
+    /// The leader epochs of the log up to that end.
+    pub epochs: Vec<EpochStart>,
+    /// The producer snapshot at that end, in the format of its file.
+    pub producers: Bytes,
+}
+
+impl EndState {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        encode_list(&mut out, &self.epochs, |entry, out| {
+            out.put_i32(entry.epoch.get());
+            out.put_i64(entry.start.get());
+        });
+        out.put_slice(&self.producers);
+        out
+    }
+
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<EndState> {
+        let epochs = decode_list(&mut bytes, 12, |bytes| {
+            Some(EpochStart { epoch: LeaderEpoch(bytes.get_i32()), start: Offset(bytes.get_i64()) })
+        })?;
+        Some(EndState { epochs, producers: bytes })
+    }
+}

@@ -1,0 +1,106 @@
+//! The parts that all formats share. Numbers are big-endian. A list begins with its length, as a `u32`.
+
+use crate::TierError;
+use bytes::{Buf, BufMut, Bytes};
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
+
+/// The most bytes that are read from the store at once.
+pub const MAX_BYTES: usize = 256 << 20;
+/// The format of manifests and pages, and of the bundles that they name.
+const FORMAT: u8 = 1;
+
+/// A range of an object, with the checksum of its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Extent {
+    pub position: u64,
+    pub len: u32,
+    pub crc: u32,
+}
+
+impl Extent {
+    /// The size of an encoded extent.
+    pub const BYTES: usize = 16;
+
+    pub fn encode(self, out: &mut Vec<u8>) {
+        out.put_u64(self.position);
+        out.put_u32(self.len);
+        out.put_u32(self.crc);
+    }
+
+    pub fn decode(bytes: &mut Bytes) -> Option<Extent> {
+        let (position, len, crc) =
+            (bytes.try_get_u64().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
+        (len as usize <= MAX_BYTES && position.checked_add(len.into()).is_some()).then_some(Extent {
+            position,
+            len,
+            crc,
+        })
+    }
+
+    /// Reads the range, and checks it.
+    pub async fn get(self, store: &dyn ObjectStore, key: &Path) -> Result<Bytes, TierError> {
+        let range = self.position..self.position + u64::from(self.len);
+        let is_cut_off = |size: u64| size <= self.position;
+        match store.get_range(key, range).await.map_err(|error| TierError::of_store(key, error)) {
+            Ok(bytes) if bytes.len() == self.len as usize && crc32c::crc32c(&bytes) == self.crc => Ok(bytes),
+            Ok(_) => Err(TierError::Damaged(key.clone())),
+            // A range behind the end of an object has no error of its own.
+            Err(TierError::Unavailable(_))
+                if store.head(key).await.is_ok_and(|found| is_cut_off(found.size)) =>
+            {
+                Err(TierError::Damaged(key.clone()))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Appends a list.
+pub fn encode_list<T>(out: &mut Vec<u8>, items: &[T], mut encode: impl FnMut(&T, &mut Vec<u8>)) {
+    out.put_u32(u32::try_from(items.len()).expect("a longer list does not fit into memory"));
+    items.iter().for_each(|item| encode(item, out));
+}
+
+/// Reads a list whose items have at least `item_bytes` each.
+pub fn decode_list<T>(
+    bytes: &mut Bytes,
+    item_bytes: usize,
+    mut decode: impl FnMut(&mut Bytes) -> Option<T>,
+) -> Option<Vec<T>> {
+    let count = bytes.try_get_u32().ok().filter(|count| *count as usize <= bytes.len() / item_bytes)?;
+    (0..count).map(|_| decode(bytes)).collect()
+}
+
+/// Writes an object that checks itself: `| body | format | CRC-32C of key, body and format |`. Because of the key, an
+/// object in the place of another one counts as damaged.
+pub async fn put_checked(store: &dyn ObjectStore, key: &Path, mut body: Vec<u8>) -> Result<(), TierError> {
+    body.put_u8(FORMAT);
+    body.put_u32(checksum(key, &body));
+    store.put(key, body.into()).await.map(drop).map_err(|error| TierError::of_store(key, error))
+}
+
+/// Reads an object of [`put_checked`], and decodes its body.
+pub async fn get_checked<T>(
+    store: &dyn ObjectStore,
+    key: &Path,
+    decode: impl FnOnce(Bytes) -> Option<T>,
+) -> Result<T, TierError> {
+    let (failed, damaged) = (|error| TierError::of_store(key, error), || TierError::Damaged(key.clone()));
+    let found = store.get(key).await.map_err(failed)?;
+    if found.meta.size > MAX_BYTES as u64 {
+        return Err(damaged());
+    }
+    let bytes = found.bytes().await.map_err(failed)?;
+    let checked =
+        bytes.split_last_chunk().filter(|(rest, crc)| checksum(key, rest) == u32::from_be_bytes(**crc));
+    match checked.and_then(|(rest, _)| rest.split_last()) {
+        Some((&FORMAT, body)) => decode(bytes.slice_ref(body)).ok_or_else(damaged),
+        Some(_) => Err(TierError::NewerFormat(key.clone())),
+        None => Err(damaged()),
+    }
+}
+
+fn checksum(key: &Path, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(key.as_ref().as_bytes()), bytes)
+}

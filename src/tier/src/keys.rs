@@ -1,0 +1,120 @@
+//! The keys of objects.
+//!
+//! ```text
+//!   OWNER/TOPIC_ID/PARTITION/BASE_OFFSET-LEADER_EPOCH-ATTEMPT.log and .bundle
+//!   OWNER/TOPIC_ID/PARTITION/NUMBER-LEADER_EPOCH-ATTEMPT.manifest and .PLACE.page
+//! ```
+
+use object_store::path::Path;
+use std::sync::Arc;
+use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
+
+/// The longest name of a folder, in bytes.
+const MAX_FOLDER_LEN: usize = 1024;
+
+/// The prefix of one partition's objects. A topic that is created again has another id, and so other folders.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Folder(Arc<Path>);
+
+impl Folder {
+    /// The folder of a partition. `owner` names the only cluster that writes and deletes there. `None` if it is empty
+    /// or too long.
+    pub fn new(owner: &str, topic: TopicId, partition: PartitionId) -> Option<Folder> {
+        Folder::parse(Path::from_iter([owner, &topic.to_string(), &partition.to_string()]).as_ref())
+    }
+
+    /// Reads the result of [`as_str`](Folder::as_str).
+    pub(crate) fn parse(text: &str) -> Option<Folder> {
+        let path = Path::parse(text)
+            .ok()
+            .filter(|path| text.len() <= MAX_FOLDER_LEN && path.parts().count() == 3)?;
+        Some(Folder(Arc::new(path)))
+    }
+
+    /// The prefix, without a slash at its end.
+    pub fn as_str(&self) -> &str {
+        (*self.0).as_ref()
+    }
+
+    fn key(&self, name: String) -> Path {
+        Path::clone(&self.0).join(name)
+    }
+}
+
+/// Names one upload of a segment.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct SegmentId {
+    /// The folder. In a restored topic, it can be that of another cluster.
+    pub folder: Folder,
+    /// The first offset.
+    pub base: Offset,
+    /// The epoch of the leader that uploads.
+    pub leader_epoch: LeaderEpoch,
+    /// A random number. Take a new one for each attempt.
+    pub attempt: u64,
+}
+
+impl SegmentId {
+    /// The key of the batches.
+    pub fn log_key(&self) -> Path {
+        self.key("log")
+    }
+
+    /// The key of the bundle.
+    pub fn bundle_key(&self) -> Path {
+        self.key("bundle")
+    }
+
+    fn key(&self, extension: &str) -> Path {
+        let SegmentId { folder, base, leader_epoch, attempt } = self;
+        folder.key(format!("{:020}-{leader_epoch}-{attempt:016x}.{extension}", base.get()))
+    }
+}
+
+/// Names one manifest in its folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ManifestId {
+    /// One more than the number of the manifest before it. The first one is 1.
+    pub number: u64,
+    /// The epoch of the leader that has written it.
+    pub leader_epoch: LeaderEpoch,
+    /// A random number. Take a new one for each attempt.
+    pub attempt: u64,
+}
+
+impl ManifestId {
+    /// The key of the manifest.
+    pub fn key(self, folder: &Folder) -> Path {
+        folder.key(format!("{}.manifest", self.name()))
+    }
+
+    /// The key of a page that was written with the manifest, at this place among its pages.
+    pub(crate) fn page_key(self, folder: &Folder, place: u32) -> Path {
+        folder.key(format!("{}.{place}.page", self.name()))
+    }
+
+    fn name(self) -> String {
+        format!("{:020}-{}-{:016x}", self.number, self.leader_epoch, self.attempt)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_an_owner_stays_one_part_of_the_key() {
+        let folder = |owner: &str| Folder::new(owner, TopicId([1; 16]), PartitionId(7));
+        let id = SegmentId {
+            folder: folder("a/../b").unwrap(),
+            base: Offset(42),
+            leader_epoch: LeaderEpoch(3),
+            attempt: 255,
+        };
+        let key = "a%2F..%2Fb/01010101010101010101010101010101/7/00000000000000000042-3-00000000000000ff.log";
+        assert_eq!(id.log_key().as_ref(), key);
+        assert_eq!(Folder::parse(id.folder.as_str()), Some(id.folder));
+        assert!(folder("..").unwrap().as_str().starts_with("%2E%2E/"));
+        assert_eq!((folder(""), folder(&"x".repeat(MAX_FOLDER_LEN))), (None, None));
+    }
+}

@@ -1,0 +1,41 @@
+//! Keeps the closed segments of partitions in an object store, and reads them there.
+//!
+//! ```text
+//!   manifest ─┬─► page ─► 1,000 segments
+//!             └─► the newest segments ─┬─► .log     the batches, byte for byte
+//!                                      └─► .bundle  index, aborted transactions, leader epochs, producers
+//! ```
+//! Objects never change, and no key is used twice. So the store needs no conditional writes, and a late write of a
+//! former leader replaces nothing. A [`Manifest`] counts only when its [`ManifestId`] is committed outside the store.
+//!
+//! Every byte is checked before it is used. A manifest or a page has its own checksum. It has the checksum of each
+//! segment's index, and the index has those of the rest.
+
+mod bundle;
+mod cache;
+mod encoding;
+mod error;
+mod keys;
+mod manifest;
+mod object_writer;
+mod read;
+mod retention;
+mod segment;
+mod upload;
+
+pub use bundle::EndState;
+pub use error::TierError;
+pub use keys::{Folder, ManifestId, SegmentId};
+pub use manifest::{Manifest, PAGE_SEGMENTS};
+pub use read::{Read, Tier, TierRead};
+pub use retention::Retention;
+pub use segment::Segment;
+pub use upload::{CHUNK_BYTES, upload};
+
+/// Decodes any bytes as each structure that the store holds, for the fuzzer.
+#[doc(hidden)]
+pub fn decode_all(bytes: &bytes::Bytes) {
+    let _ = (manifest::Root::decode(bytes.clone()), segment::decode_list(&mut bytes.clone()));
+    let _ = (bundle::Index::decode(bytes.clone()), bundle::decode_aborted(bytes.clone()));
+    let _ = EndState::decode(bytes.clone());
+}

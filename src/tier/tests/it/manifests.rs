@@ -1,0 +1,134 @@
+//! Manifests, their pages, and retention.
+
+use crate::harness::*;
+use proptest::prelude::*;
+use thalweg_core::{Offset, Timestamp};
+use thalweg_tier::*;
+
+async fn load(partition: &Partition, owner: &str, manifest: &Manifest) -> Result<Manifest, TierError> {
+    Manifest::load(&partition.store, folder(owner), manifest.id().unwrap()).await
+}
+
+/// KAFKA-16511, KAFKA-16890
+#[tokio::test(start_paused = true)]
+async fn segments_never_overlap_and_the_start_never_moves_back() {
+    let partition = Partition::new(200);
+    partition.fill(20, 10);
+    let mut manifest = partition.manifest([10]).await;
+    for (base, end) in [(0, 10), (5, 15), (11, 20)] {
+        let segment = partition.upload(base, end).await.unwrap();
+        assert_eq!(
+            manifest.append(segment),
+            Err(TierError::Misplaced { base: Offset(base), end: Offset(end) })
+        );
+    }
+    assert!(manifest.replace(partition.upload(1, 10).await.unwrap()).is_err());
+    manifest.raise_start(Offset(12));
+    manifest.raise_start(Offset(3));
+    assert_eq!((manifest.start(), manifest.end(), manifest.bytes()), (Offset(12), Offset(12), 0));
+    manifest.append(partition.upload(10, 20).await.unwrap()).unwrap();
+    manifest.replace(partition.upload(12, 20).await.unwrap()).unwrap();
+    assert_eq!((manifest.start(), manifest.end()), (Offset(12), Offset(20)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_list_is_written_once_and_nothing_is_left_of_it_at_the_end() {
+    let (partition, page) = (Partition::new(200), PAGE_SEGMENTS as i64);
+    partition.fill(2 * PAGE_SEGMENTS + 10, 1);
+    let mut manifest = partition.manifest(1..=2 * page + 2).await;
+    let mut commit = async |change: &dyn Fn(&mut Manifest)| {
+        let (mut next, before) = (manifest.clone(), partition.store.requests().count);
+        change(&mut next);
+        let next = next.store(&partition.store, EPOCH, partition.attempt()).await.unwrap();
+        let written = partition.store.requests().count - before;
+        partition.delete(&manifest.given_up_by(&next)).await;
+        assert!(load(&partition, "a", &next).await.unwrap() == next);
+        let all = read_all(&partition.tier(1 << 20), &next, next.start(), 1).await.unwrap();
+        assert!(all.len() as u64 == next.bytes() && partition.local(next.start()).starts_with(&all));
+        manifest = next;
+        written
+    };
+    let appended = partition.upload(2 * page + 2, 2 * page + 10).await.unwrap();
+    assert_eq!(commit(&|next| next.append(appended.clone()).unwrap()).await, 1);
+    assert_eq!(commit(&|next| next.raise_start(Offset(page - 5))).await, 1);
+    let repaired = partition.upload(page + 5, page + 6).await.unwrap();
+    assert_eq!(commit(&|next| next.replace(repaired.clone()).unwrap()).await, 2, "one page is written again");
+    commit(&|next| next.raise_start(next.end())).await;
+    assert_eq!(Vec::from_iter(partition.keys().await), [manifest.id().unwrap().key(&folder("a"))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_cluster_reads_the_segments_in_place_and_never_gives_them_up() {
+    let partition = Partition::new(200);
+    partition.fill(10, 10);
+    let original = partition.manifest([5, 10]).await;
+    let restored = original.adopted_by(folder("b")).store(&partition.store, EPOCH, 0).await.unwrap();
+    let restored = load(&partition, "b", &restored).await.unwrap();
+    assert_eq!(
+        read_all(&partition.tier(1 << 20), &restored, Offset(0), 500).await.unwrap(),
+        partition.local(Offset(0))
+    );
+    let mut expired = restored.clone();
+    expired.raise_start(Offset(10));
+    let expired = expired.store(&partition.store, EPOCH, 1).await.unwrap();
+    assert_eq!(restored.given_up_by(&expired), [restored.id().unwrap().key(&folder("b"))]);
+    assert_eq!(original.given_up_by(&expired), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_is_changed_cut_or_swapped_is_damaged() {
+    let partition = Partition::new(200);
+    partition.fill(10, 10);
+    let first = partition.manifest([5]).await;
+    let second = partition.extend(&first, [10]).await;
+    let key = second.id().unwrap().key(&folder("a"));
+    let intact = partition.get(&key).await;
+    let mut versions = vec![partition.get(&first.id().unwrap().key(&folder("a"))).await];
+    for at in 0..intact.len() {
+        versions.extend([intact[..at].to_vec(), [&intact[..at], &[!intact[at]], &intact[at + 1..]].concat()]);
+    }
+    for bytes in versions {
+        partition.overwrite(&key, &bytes).await;
+        assert_eq!(load(&partition, "a", &second).await, Err(TierError::Damaged(key.clone())));
+    }
+    let newer = [&intact[..intact.len() - 5], &[2]].concat();
+    let crc = crc32c::crc32c(&[key.as_ref().as_bytes(), &newer].concat());
+    partition.overwrite(&key, &[&newer[..], &crc.to_be_bytes()].concat()).await;
+    assert_eq!(load(&partition, "a", &second).await, Err(TierError::NewerFormat(key)));
+}
+
+/// KAFKA-20732, KAFKA-20609, KAFKA-17995
+#[tokio::test(start_paused = true)]
+async fn retention_keeps_all_that_is_within_its_limits() {
+    let partition = Partition::new(200);
+    partition.fill(30, 10);
+    let manifest = partition.manifest([10, 20, 30]).await;
+    let one = manifest.bytes() / 3;
+    let by_size = |limit, not_uploaded| {
+        Retention { bytes: Some(limit), millis: None }.start(&manifest, not_uploaded, NOW.into()).get()
+    };
+    assert_eq!(
+        [by_size(3 * one, 0), by_size(2 * one + 1, 0), by_size(2 * one, 0), by_size(2 * one, one)],
+        [0, 0, 10, 20]
+    );
+
+    let now = NOW.saturating_add_millis(1_000);
+    let by_age = |limit, max_timestamp: Timestamp| {
+        let mut changed = manifest.clone();
+        let mut second = manifest.segments()[1].clone();
+        second.max_timestamp = max_timestamp;
+        changed.replace(second).unwrap();
+        Retention { millis: Some(limit), bytes: None }.start(&changed, 0, now.into()).get()
+    };
+    assert_eq!([by_age(1_000, NOW), by_age(999, NOW), by_age(i64::MAX, NOW)], [0, 30, 0]);
+    assert_eq!(by_age(999, now), 10, "a recent timestamp keeps its segment and the later ones");
+    assert_eq!(by_age(999, Timestamp(i64::MAX)), 30, "one in the future does not");
+    assert_eq!(Retention::default().start(&manifest, u64::MAX, now.into()), Offset(0));
+}
+
+proptest! {
+    #[test]
+    fn no_bytes_make_a_decoder_panic(bytes in prop::collection::vec(prop_oneof![4 => Just(0), 1 => 1..3_u8, 1 => any::<u8>()], 0..300)) {
+        decode_all(&bytes.into());
+    }
+}
