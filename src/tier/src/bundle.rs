@@ -1,10 +1,10 @@
 //! The bundle: all that belongs to a segment besides its batches.
 //!
 //! ```text
-//!   | aborted transactions of chunk 1 | of chunk 2 | ... | end state | index |
+//!   | lists of aborted transactions | end state | index | footer: the segment's description |
 //! ```
-//! Each part is read by itself. A reader needs the index, and only for committed records the aborted transactions of
-//! the chunks that it reads. It never looks at later segments.
+//! Each is read by itself. A reader needs the index. For committed records it also needs the list of its chunk, which
+//! has all aborted transactions that reach into the chunk. So it never looks at later segments.
 
 use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
@@ -20,11 +20,11 @@ pub struct Chunk {
     pub max_timestamp: Timestamp,
     /// Its place in the `.log` object.
     pub batches: Extent,
-    /// The aborted transactions with records or their marker in it. Empty if there is none.
+    /// A list with the aborted transactions that are open in it, or end there. Neighbours can share a list.
     pub aborted: Extent,
 }
 
-/// Where the parts of a segment are.
+/// The places of a segment's chunks and of its end state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Index {
     /// In the order of their offsets.
@@ -68,7 +68,7 @@ impl Index {
     }
 }
 
-/// Encodes the aborted transactions of a chunk. Without any, there are no bytes.
+/// Encodes a list of aborted transactions. Without any, there are no bytes.
 pub fn encode_aborted(aborted: &[AbortedTransaction]) -> Vec<u8> {
     let fields = |one: &AbortedTransaction| {
         [one.producer_id.get(), one.first_offset.get(), one.last_offset.get(), one.next_undecided.get()]
@@ -88,12 +88,12 @@ pub fn decode_aborted(bytes: Bytes) -> Option<Vec<AbortedTransaction>> {
     Some(entries.iter().map(|entry| decode(entry)).collect())
 }
 
-/// What a new replica needs to begin its log at the end of a segment.
+/// The state with which a new replica begins its log at the end of a segment.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EndState {
     /// The leader epochs of the log up to that end.
     pub epochs: Vec<EpochStart>,
-    /// The producer snapshot at that end, in the format of its file.
+    /// The producer snapshot at that end, in the format of its file. Empty if the log had none there.
     pub producers: Bytes,
 }
 

@@ -1,4 +1,4 @@
-//! The parts that all formats share. Numbers are big-endian. A list begins with its length, as a `u32`.
+//! The encodings that all formats share. Numbers are big-endian. A list begins with its length, as a `u32`.
 
 use crate::TierError;
 use bytes::{Buf, BufMut, Bytes};
@@ -7,7 +7,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 /// The most bytes that are read from the store at once.
 pub const MAX_BYTES: usize = 256 << 20;
-/// The format of manifests and pages, and of the bundles that they name.
+/// The format of manifests, pages and bundles.
 const FORMAT: u8 = 1;
 
 /// A range of an object, with the checksum of its bytes.
@@ -72,12 +72,32 @@ pub fn decode_list<T>(
     (0..count).map(|_| decode(bytes)).collect()
 }
 
-/// Writes an object that checks itself: `| body | format | CRC-32C of key, body and format |`. Because of the key, an
-/// object in the place of another one counts as damaged.
-pub async fn put_checked(store: &dyn ObjectStore, key: &Path, mut body: Vec<u8>) -> Result<(), TierError> {
+/// The bytes that [`seal`] adds.
+pub const SEAL_BYTES: usize = 5;
+
+/// Makes bytes check themselves: `| body | format | CRC-32C of key, body and format |`. Because of the key, an object in
+/// the place of another one counts as damaged.
+pub fn seal(key: &Path, mut body: Vec<u8>) -> Bytes {
     body.put_u8(FORMAT);
     body.put_u32(checksum(key, &body));
-    store.put(key, body.into()).await.map(drop).map_err(|error| TierError::of_store(key, error))
+    body.into()
+}
+
+/// Checks the result of [`seal`], and decodes its body.
+pub fn unseal<T>(key: &Path, bytes: &Bytes, decode: impl FnOnce(Bytes) -> Option<T>) -> Result<T, TierError> {
+    let damaged = || TierError::Damaged(key.clone());
+    let checked =
+        bytes.split_last_chunk().filter(|(rest, crc)| checksum(key, rest) == u32::from_be_bytes(**crc));
+    match checked.and_then(|(rest, _)| rest.split_last()) {
+        Some((&FORMAT, body)) => decode(bytes.slice_ref(body)).ok_or_else(damaged),
+        Some(_) => Err(TierError::NewerFormat(key.clone())),
+        None => Err(damaged()),
+    }
+}
+
+/// Writes a sealed object.
+pub async fn put_checked(store: &dyn ObjectStore, key: &Path, body: Vec<u8>) -> Result<(), TierError> {
+    store.put(key, seal(key, body).into()).await.map(drop).map_err(|error| TierError::of_store(key, error))
 }
 
 /// Reads an object of [`put_checked`], and decodes its body.
@@ -86,19 +106,12 @@ pub async fn get_checked<T>(
     key: &Path,
     decode: impl FnOnce(Bytes) -> Option<T>,
 ) -> Result<T, TierError> {
-    let (failed, damaged) = (|error| TierError::of_store(key, error), || TierError::Damaged(key.clone()));
+    let failed = |error| TierError::of_store(key, error);
     let found = store.get(key).await.map_err(failed)?;
     if found.meta.size > MAX_BYTES as u64 {
-        return Err(damaged());
+        return Err(TierError::Damaged(key.clone()));
     }
-    let bytes = found.bytes().await.map_err(failed)?;
-    let checked =
-        bytes.split_last_chunk().filter(|(rest, crc)| checksum(key, rest) == u32::from_be_bytes(**crc));
-    match checked.and_then(|(rest, _)| rest.split_last()) {
-        Some((&FORMAT, body)) => decode(bytes.slice_ref(body)).ok_or_else(damaged),
-        Some(_) => Err(TierError::NewerFormat(key.clone())),
-        None => Err(damaged()),
-    }
+    unseal(key, &found.bytes().await.map_err(failed)?, decode)
 }
 
 fn checksum(key: &Path, bytes: &[u8]) -> u32 {

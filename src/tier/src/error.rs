@@ -1,7 +1,7 @@
 //! [`TierError`].
 
 use object_store::path::Path;
-use thalweg_core::{Offset, Retriable};
+use thalweg_core::{ErrorCode, Offset, Retriable};
 
 /// Why an upload or a read has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -10,8 +10,8 @@ pub enum TierError {
     #[error("the object store is not available: {0}")]
     Unavailable(String),
     /// The credentials are wrong, or lack a right.
-    #[error("the object store refuses the access to {0}")]
-    Refused(Path),
+    #[error("the object store refuses the access: {0}")]
+    Refused(String),
     /// The object does not exist. A newer manifest may name its successor.
     #[error("the object {0} does not exist")]
     Missing(Path),
@@ -33,7 +33,15 @@ pub enum TierError {
         /// The manifest's end.
         end: Offset,
     },
-    /// The local log could not be read, or has returned something that must not be uploaded.
+    /// The local log could not be read.
+    #[error("the log cannot be read: {message}")]
+    Log {
+        /// The code of the log's error.
+        code: ErrorCode,
+        /// Its text.
+        message: String,
+    },
+    /// The local log has returned something that must not be uploaded.
     #[error("the records at {at} cannot be uploaded: {reason}")]
     Source {
         /// Where the read began.
@@ -55,11 +63,13 @@ impl TierError {
     /// Whether to retry. After [`Retriable::AfterRefresh`], get the newest manifest first.
     pub fn retriable(&self) -> Retriable {
         match self {
-            TierError::Unavailable(_) | TierError::Refused(_) | TierError::Source { .. } => Retriable::Yes,
+            TierError::Log { code, .. } => code.retriable(),
+            TierError::Unavailable(_) | TierError::Refused(_) => Retriable::Yes,
             TierError::Missing(_) | TierError::Damaged(_) => Retriable::AfterRefresh,
-            TierError::NewerFormat(_) | TierError::OutOfRange { .. } | TierError::Misplaced { .. } => {
-                Retriable::No
-            }
+            TierError::NewerFormat(_)
+            | TierError::Source { .. }
+            | TierError::OutOfRange { .. }
+            | TierError::Misplaced { .. } => Retriable::No,
         }
     }
 
@@ -68,7 +78,9 @@ impl TierError {
         use object_store::Error;
         match error {
             Error::NotFound { .. } => TierError::Missing(key.clone()),
-            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => TierError::Refused(key.clone()),
+            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
+                TierError::Refused(error.to_string())
+            }
             error => TierError::Unavailable(error.to_string()),
         }
     }

@@ -8,7 +8,7 @@
 //! Objects never change, and no key is used twice. So the store needs no conditional writes, and a late write of a
 //! former leader replaces nothing. A [`Manifest`] counts only when its [`ManifestId`] is committed outside the store.
 //!
-//! Every byte is checked before it is used. A manifest or a page has its own checksum. It has the checksum of each
+//! Every byte is checked before it is used. A manifest or a page has its own checksum. It also has the checksum of each
 //! segment's index, and the index has those of the rest.
 
 mod bundle;

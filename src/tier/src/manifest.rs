@@ -1,10 +1,10 @@
 //! [`Manifest`]: the list of a partition's segments in the store.
 //!
 //! ```text
-//!   manifest   | start offset | pages { the manifest that wrote it, its place there } | the segments after them |
+//!   manifest   | start offset | parent, as a list | pages { the manifest that wrote it, its place there } | later segments |
 //!   page       | segments |
 //! ```
-//! A page is written once. So a change writes fewer than [`PAGE_SEGMENTS`] segments again, however long the list is.
+//! An append or a new start writes no page again, however long the list is. [`Manifest::replace`] does.
 
 use crate::encoding::{decode_list, encode_list, get_checked, put_checked};
 use crate::{Folder, ManifestId, Segment, TierError, segment};
@@ -17,6 +17,8 @@ use thalweg_core::{LeaderEpoch, Offset};
 
 /// The number of segments in a page.
 pub const PAGE_SEGMENTS: usize = 1_000;
+/// The size of an encoded [`ManifestId`].
+const ID_BYTES: usize = 20;
 /// How many pages are read at the same time.
 const PARALLEL_PAGES: usize = 8;
 
@@ -28,6 +30,8 @@ pub struct Manifest {
     folder: Folder,
     /// `None` if it was never stored.
     id: Option<ManifestId>,
+    /// The manifest from which this one was made. After a restore of the controllers, two can have the same number.
+    parent: Option<ManifestId>,
     start: Offset,
     /// Each ends above `start`.
     segments: Vec<Segment>,
@@ -41,6 +45,7 @@ type PageId = (ManifestId, u32);
 /// The content of a manifest's own object.
 pub(crate) struct Root {
     start: Offset,
+    parent: Option<ManifestId>,
     pages: Vec<PageId>,
     segments: Vec<Segment>,
 }
@@ -48,22 +53,19 @@ pub(crate) struct Root {
 impl Root {
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Root> {
         let start = Offset(bytes.try_get_i64().ok()?);
-        let pages = decode_list(&mut bytes, 24, |bytes| {
-            let (number, leader_epoch, attempt) =
-                (bytes.get_u64(), LeaderEpoch(bytes.get_i32()), bytes.get_u64());
-            Some((ManifestId { number, leader_epoch, attempt }, bytes.get_u32()))
-        })?;
-        Some(Root { start, pages, segments: segment::decode_list(&mut bytes)? })
+        let parent = decode_list(&mut bytes, ID_BYTES, |bytes| Some(decode_id(bytes)))?.pop();
+        let pages = decode_list(&mut bytes, ID_BYTES + 4, |bytes| Some((decode_id(bytes), bytes.get_u32())))?;
+        Some(Root { start, parent, pages, segments: segment::decode_list(&mut bytes)? })
     }
 }
 
 impl Manifest {
     /// A manifest without segments. The first one must begin at `start`.
     pub fn new(folder: Folder, start: Offset) -> Manifest {
-        Manifest { folder, id: None, start, segments: Vec::new(), pages: Vec::new() }
+        Manifest { folder, id: None, parent: None, start, segments: Vec::new(), pages: Vec::new() }
     }
 
-    /// A manifest in another folder with the same segments. They stay where they are, and it never gives them up.
+    /// A manifest in another folder with the same segments. They stay where they are, and never count as unused.
     pub fn adopted_by(&self, folder: Folder) -> Manifest {
         Manifest { segments: self.segments.clone(), ..Manifest::new(folder, self.start) }
     }
@@ -151,15 +153,14 @@ impl Manifest {
             self.pages.push(((id, place), page[PAGE_SEGMENTS - 1].end));
         }
         let mut body = self.start.get().to_be_bytes().to_vec();
+        encode_list(&mut body, self.id.as_slice(), encode_id);
         encode_list(&mut body, &self.pages, |((writer, place), _), out| {
-            out.put_u64(writer.number);
-            out.put_i32(writer.leader_epoch.get());
-            out.put_u64(writer.attempt);
+            encode_id(writer, out);
             out.put_u32(*place);
         });
         segment::encode_list(&mut body, rest);
         put_checked(store, &id.key(&self.folder), body).await?;
-        Ok(Manifest { id: Some(id), ..self })
+        Ok(Manifest { id: Some(id), parent: self.id, ..self })
     }
 
     /// Reads a manifest with all its pages.
@@ -169,8 +170,8 @@ impl Manifest {
         id: ManifestId,
     ) -> Result<Manifest, TierError> {
         let key = id.key(&folder);
-        let Root { start, pages, segments: newest } = get_checked(store, &key, Root::decode).await?;
-        let mut manifest = Manifest { id: Some(id), ..Manifest::new(folder.clone(), start) };
+        let Root { start, parent, pages, segments: newest } = get_checked(store, &key, Root::decode).await?;
+        let mut manifest = Manifest { id: Some(id), parent, ..Manifest::new(folder.clone(), start) };
         let damaged = |_| TierError::Damaged(key.clone());
         let get_page = |(writer, place): PageId| {
             let key = writer.page_key(&folder, place);
@@ -190,23 +191,38 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// The objects of this manifest that its successor does not need. Delete them only after the successor is
-    /// committed, and readers have had the time to learn of it.
-    pub fn given_up_by(&self, successor: &Manifest) -> Vec<Path> {
+    /// The objects of this manifest that its successor does not need. Empty unless `successor` was stored directly after
+    /// it. Delete them only after the successor is committed, and readers have had the time to learn of it.
+    pub fn unused_after(&self, successor: &Manifest) -> Vec<Path> {
+        let Some(own) = self.id.filter(|id| successor.parent == Some(*id) && successor.folder == self.folder)
+        else {
+            return Vec::new();
+        };
         let kept: HashSet<_> = successor.segments.iter().map(|segment| &segment.id).collect();
         let ids = self.segments.iter().map(|segment| &segment.id);
         let segments = ids.filter(|id| id.folder == self.folder && !kept.contains(id));
         let kept: HashSet<_> = successor.pages.iter().map(|(page, _)| page).collect();
         let pages = self.pages.iter().map(|(page, _)| page).filter(|page| !kept.contains(page));
-        let own = self.id.filter(|id| Some(*id) != successor.id).map(|id| id.key(&self.folder));
         let segments = segments.flat_map(|id| [id.log_key(), id.bundle_key()]);
-        let all =
-            segments.chain(pages.map(|(writer, place)| writer.page_key(&self.folder, *place))).chain(own);
-        // A manifest in another folder is no successor: it has adopted the segments.
-        all.filter(|_| successor.folder == self.folder).collect()
+        let pages = pages.map(|(writer, place)| writer.page_key(&self.folder, *place));
+        segments.chain(pages).chain([own.key(&self.folder)]).collect()
     }
 }
 
 fn misplaced(segment: &Segment) -> TierError {
     TierError::Misplaced { base: segment.id.base, end: segment.end }
+}
+
+fn encode_id(id: &ManifestId, out: &mut Vec<u8>) {
+    out.put_u64(id.number);
+    out.put_i32(id.leader_epoch.get());
+    out.put_u64(id.attempt);
+}
+
+fn decode_id(bytes: &mut Bytes) -> ManifestId {
+    ManifestId {
+        number: bytes.get_u64(),
+        leader_epoch: LeaderEpoch(bytes.get_i32()),
+        attempt: bytes.get_u64(),
+    }
 }

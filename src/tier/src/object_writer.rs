@@ -5,6 +5,7 @@ use crate::encoding::{Extent, MAX_BYTES};
 use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
+use tokio::runtime::Handle;
 
 /// The size of each part but the last. S3 needs at least 5 MiB, and some stores need parts of equal size.
 const PART_BYTES: usize = 8 << 20;
@@ -73,14 +74,22 @@ impl<'a> ObjectWriter<'a> {
         Ok(())
     }
 
-    /// Tries to remove what was written. A request that has failed may still have created the object.
-    pub async fn discard(mut self) {
-        let aborted = match &mut self.upload {
-            Some(upload) => upload.abort().await,
-            None => Ok(()),
-        };
-        if let Err(error) = self.store.delete(&self.key).await.and(aborted) {
-            tracing::debug!(key = %self.key, %error, "could not remove an incomplete upload");
+    /// Tries to remove the object. A request that has failed may still have created it.
+    pub async fn discard(self) {
+        if let Err(error) = self.store.delete(&self.key).await {
+            tracing::debug!(key = %self.key, %error, "could not remove an object of a failed upload");
         }
+    }
+}
+
+impl Drop for ObjectWriter<'_> {
+    /// The store keeps the parts of an incomplete object, and no list of objects shows them.
+    fn drop(&mut self) {
+        let (Some(mut upload), Ok(runtime)) = (self.upload.take(), Handle::try_current()) else { return };
+        runtime.spawn(async move {
+            if let Err(error) = upload.abort().await {
+                tracing::debug!(%error, "could not abort an incomplete upload");
+            }
+        });
     }
 }

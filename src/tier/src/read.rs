@@ -17,7 +17,7 @@ const CHUNKS_AHEAD: usize = 4;
 /// The largest size to which a stored batch may decompress, as in a local log.
 const MAX_INFLATED_BYTES: usize = 256 << 20;
 
-/// What to read.
+/// The place and the limits of a read.
 #[derive(Debug, Clone, Copy)]
 pub struct Read {
     /// The first offset.
@@ -47,19 +47,25 @@ pub struct TierRead {
 /// The reads of all partitions of a broker. Cheap to clone.
 #[derive(Clone)]
 pub struct Tier {
-    cache: Arc<Cache>,
+    chunks: Arc<Cache>,
+    /// Indexes have their own memory, so that a chunk does not push out the index that leads to it.
+    bundles: Arc<Cache>,
 }
 
 impl Tier {
-    /// Reads from this store. Running downloads and kept chunks together have at most `memory_bytes`, or one chunk.
-    /// The store's requests must have a time limit.
+    /// Reads from this store, whose requests must have a time limit. Running downloads and what is kept of them have at
+    /// most `memory_bytes`, or one chunk and one range of a bundle.
     pub fn new(store: Arc<dyn ObjectStore>, memory_bytes: usize) -> Tier {
-        Tier { cache: Cache::new(store, memory_bytes) }
+        let of_bundles = memory_bytes / 4;
+        Tier {
+            chunks: Cache::new(Arc::clone(&store), memory_bytes - of_bundles),
+            bundles: Cache::new(store, of_bundles),
+        }
     }
 
     /// The bytes of running downloads and kept chunks.
     pub fn memory_bytes(&self) -> usize {
-        self.cache.bytes()
+        self.chunks.bytes() + self.bundles.bytes()
     }
 
     /// Reads batches of one chunk. If the future is dropped, the download goes on for the next call.
@@ -109,15 +115,15 @@ impl Tier {
             }
             covered += Index::count_chunks(segment.index);
             let index =
-                self.cache.read_ahead(&(segment.id.bundle_key(), segment.index)).and_then(Index::decode);
+                self.bundles.read_ahead(&(segment.id.bundle_key(), segment.index)).and_then(Index::decode);
             are_known &= index.is_some();
             let known = index.filter(|_| are_known).into_iter().flat_map(|index| index.chunks);
             chunks.extend(known.map(|chunk| (segment, chunk)));
         }
         for (segment, chunk) in chunks.into_iter().take(CHUNKS_AHEAD) {
-            self.cache.read_ahead(&(segment.id.log_key(), chunk.batches));
+            self.chunks.read_ahead(&(segment.id.log_key(), chunk.batches));
             if needs_aborted {
-                self.cache.read_ahead(&(segment.id.bundle_key(), chunk.aborted));
+                self.bundles.read_ahead(&(segment.id.bundle_key(), chunk.aborted));
             }
         }
     }
@@ -143,7 +149,7 @@ impl Tier {
         Ok(None)
     }
 
-    /// What a new replica needs to begin its log at the end of this segment.
+    /// The state with which a new replica begins its log at the end of this segment.
     pub async fn end_state(&self, segment: &Segment) -> Result<EndState, TierError> {
         self.in_bundle(segment, self.index(segment).await?.end_state, EndState::decode).await
     }
@@ -153,7 +159,7 @@ impl Tier {
     }
 
     async fn batches(&self, segment: &Segment, chunk: &Chunk) -> Result<Bytes, TierError> {
-        self.cache.get(&(segment.id.log_key(), chunk.batches)).await
+        self.chunks.get(&(segment.id.log_key(), chunk.batches)).await
     }
 
     async fn in_bundle<T>(
@@ -162,8 +168,8 @@ impl Tier {
         extent: Extent,
         decode: fn(Bytes) -> Option<T>,
     ) -> Result<T, TierError> {
-        let part = (segment.id.bundle_key(), extent);
-        decode(self.cache.get(&part).await?).ok_or(TierError::Damaged(part.0))
+        let range = (segment.id.bundle_key(), extent);
+        decode(self.bundles.get(&range).await?).ok_or(TierError::Damaged(range.0))
     }
 }
 
@@ -201,11 +207,14 @@ fn first_record(
         if header.attributes.is_control() || header.max_timestamp < at || header.next_offset() <= start {
             continue;
         }
-        for record in batch.records(&mut scratch, MAX_INFLATED_BYTES)? {
-            let record = record?;
-            if record.offset >= start && record.timestamp >= at {
-                return Ok(Some((record.offset, record.timestamp)));
-            }
+        let found = batch.walk_with_permit(&mut scratch, MAX_INFLATED_BYTES, |records| {
+            let mut places = records.map(|record| record.map(|record| (record.offset, record.timestamp)));
+            places
+                .find(|place| !matches!(place, Ok((offset, timestamp)) if *offset < start || *timestamp < at))
+                .transpose()
+        })?;
+        if found.is_some() {
+            return Ok(found);
         }
     }
     Ok(None)

@@ -18,19 +18,38 @@ impl Retention {
     pub fn start(self, manifest: &Manifest, not_uploaded: u64, now: Moment) -> Offset {
         let mut excess =
             self.bytes.map_or(0, |limit| manifest.bytes().saturating_add(not_uploaded).saturating_sub(limit));
-        let beyond = manifest.segments().iter().take_while(|segment| {
+        let mut start = manifest.start();
+        for segment in manifest.segments() {
             let is_surplus = excess > 0 && excess >= segment.bytes;
             excess = excess.saturating_sub(segment.bytes);
-            is_surplus || self.millis.is_some_and(|limit| is_expired(segment, now, limit))
-        });
-        beyond.last().map_or(manifest.start(), |last| last.end)
+            let age = self.millis.map_or(Age::Recent, |limit| Age::of(segment, now, limit));
+            if is_surplus || age == Age::Expired {
+                start = segment.end;
+            } else if age == Age::Recent {
+                break;
+            }
+        }
+        start
     }
 }
 
-/// The rule of local segments: the time of the last write counts. A timestamp can only keep a segment longer, and only
-/// if it is not in the future.
-fn is_expired(segment: &Segment, Moment { steady, wall, .. }: Moment, limit: i64) -> bool {
-    let is_recent =
-        steady.millis_since(segment.max_timestamp) <= limit && segment.max_timestamp <= steady.max(wall);
-    steady.millis_since(segment.last_written) > limit && !is_recent
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Age {
+    Recent,
+    Expired,
+    /// The clock was ahead when the segment was written. It is removed together with a later one.
+    Unknown,
+}
+
+impl Age {
+    /// As for local segments, the time of the last write counts. A timestamp can only keep a segment longer, and only
+    /// if it is not in the future.
+    fn of(segment: &Segment, Moment { steady, wall, .. }: Moment, limit: i64) -> Age {
+        let is_recent = |time| steady.millis_since(time) <= limit && time <= steady.max(wall);
+        match segment.last_written {
+            written if is_recent(written) || is_recent(segment.max_timestamp) => Age::Recent,
+            written if written > steady.max(wall) => Age::Unknown,
+            _ => Age::Expired,
+        }
+    }
 }

@@ -1,12 +1,15 @@
-//! [`Segment`]: what a manifest knows of one uploaded segment.
+//! [`Segment`]: the description of one uploaded segment.
 
-use crate::encoding::{self, Extent};
-use crate::{Folder, SegmentId};
+use crate::encoding::{self, Extent, SEAL_BYTES, seal, unseal};
+use crate::{Folder, SegmentId, TierError};
 use bytes::{Buf, BufMut, Bytes};
+use object_store::{ObjectStore, ObjectStoreExt};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 
-/// The size of an encoded segment, without the name of its folder.
-const ENTRY_BYTES: usize = 2 + 20 + 32 + Extent::BYTES;
+/// The size of an encoded segment without its id.
+const FIELDS_BYTES: usize = 32 + Extent::BYTES;
+/// The size of a segment in a list, without the name of its folder.
+const ENTRY_BYTES: usize = 2 + 20 + FIELDS_BYTES;
 
 /// A segment whose two objects are complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +28,47 @@ pub struct Segment {
     pub(crate) index: Extent,
 }
 
+impl Segment {
+    /// Reads the description from the end of the segment's bundle. A lost manifest can be made again from these.
+    pub async fn load(store: &dyn ObjectStore, id: SegmentId) -> Result<Segment, TierError> {
+        let key = id.bundle_key();
+        let failed = |error| TierError::of_store(&key, error);
+        let size = store.head(&key).await.map_err(failed)?.size;
+        let start =
+            size.checked_sub((FIELDS_BYTES + SEAL_BYTES) as u64).ok_or(TierError::Damaged(key.clone()))?;
+        let footer = store.get_range(&key, start..size).await.map_err(failed)?;
+        unseal(&key, &footer, |mut bytes| Segment::decode_fields(id, &mut bytes))
+    }
+
+    /// The end of the bundle.
+    pub(crate) fn footer(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.encode_fields(&mut out);
+        seal(&self.id.bundle_key(), out)
+    }
+
+    fn encode_fields(&self, out: &mut Vec<u8>) {
+        out.put_i64(self.end.get());
+        out.put_u64(self.bytes);
+        out.put_i64(self.max_timestamp.as_millis());
+        out.put_i64(self.last_written.as_millis());
+        self.index.encode(out);
+    }
+
+    fn decode_fields(id: SegmentId, bytes: &mut Bytes) -> Option<Segment> {
+        let end =
+            bytes.try_get_i64().ok().map(Offset).filter(|end| (Offset::ZERO..*end).contains(&id.base))?;
+        Some(Segment {
+            id,
+            end,
+            bytes: bytes.try_get_u64().ok()?,
+            max_timestamp: Timestamp(bytes.try_get_i64().ok()?),
+            last_written: Timestamp(bytes.try_get_i64().ok()?),
+            index: Extent::decode(bytes)?,
+        })
+    }
+}
+
 /// Appends a list of segments. The name of a folder is empty if it is that of the segment before.
 pub(crate) fn encode_list(out: &mut Vec<u8>, segments: &[Segment]) {
     let mut last: Option<Folder> = None;
@@ -36,11 +80,7 @@ pub(crate) fn encode_list(out: &mut Vec<u8>, segments: &[Segment]) {
         out.put_i64(base.get());
         out.put_i32(leader_epoch.get());
         out.put_u64(*attempt);
-        out.put_i64(segment.end.get());
-        out.put_u64(segment.bytes);
-        out.put_i64(segment.max_timestamp.as_millis());
-        out.put_i64(segment.last_written.as_millis());
-        segment.index.encode(out);
+        segment.encode_fields(out);
     });
 }
 
@@ -57,14 +97,6 @@ pub(crate) fn decode_list(bytes: &mut Bytes) -> Option<Vec<Segment>> {
         }
         let (base, leader_epoch, attempt) =
             (Offset(bytes.get_i64()), LeaderEpoch(bytes.get_i32()), bytes.get_u64());
-        let segment = Segment {
-            id: SegmentId { folder: last.clone()?, base, leader_epoch, attempt },
-            end: Offset(bytes.get_i64()),
-            bytes: bytes.get_u64(),
-            max_timestamp: Timestamp(bytes.get_i64()),
-            last_written: Timestamp(bytes.get_i64()),
-            index: Extent::decode(bytes)?,
-        };
-        (Offset::ZERO..segment.end).contains(&base).then_some(segment)
+        Segment::decode_fields(SegmentId { folder: last.clone()?, base, leader_epoch, attempt }, bytes)
     })
 }

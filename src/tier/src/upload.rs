@@ -5,18 +5,22 @@ use crate::object_writer::ObjectWriter;
 use crate::{EndState, Segment, SegmentId, TierError};
 use bytes::Bytes;
 use object_store::ObjectStore;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{Offset, Timestamp};
 use thalweg_log::{LogRead, ReadError};
 
-/// How many bytes each read of an upload should have. Readers download the same pieces, one request for each.
-pub const CHUNK_BYTES: usize = 4 << 20;
+/// How many bytes each read of an upload should ask for. With batches of the usual size, a chunk then has 4 MiB or more.
+pub const CHUNK_BYTES: usize = 5 << 20;
+/// Chunks share a list of aborted transactions until it has this many entries.
+const LIST_ENTRIES: usize = 2048;
 
 /// Uploads the records from `id.base` to before `end` as one segment, and checks their checksums on the way.
 ///
 /// `read` reads the log at an offset, with [`StoredStable`](thalweg_log::ReadBound::StoredStable) and at least one
-/// batch. `end` must be the end of a local segment, and not above the last stable offset. `id.base` may be inside of
-/// one, because the segments of replicas can end at different offsets.
+/// batch. Each read becomes a chunk. `end` must not be inside a batch, or above the last stable offset. The range need not
+/// be a local segment, because the segments of replicas can end at different offsets.
 ///
 /// Nothing reads the segment until a manifest has it. After an error, repeat the upload with another `id.attempt`.
 pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
@@ -33,25 +37,38 @@ pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
         (ObjectWriter::new(store, id.log_key()), ObjectWriter::new(store, id.bundle_key()));
     let written = async {
         let (mut chunks, mut at) = (Vec::new(), id.base);
+        // The next list of aborted transactions in the order of the log's reads, and the chunks that share it.
+        let (mut aborted, mut unlisted) = (BTreeMap::new(), Vec::new());
         while at < end {
-            let refused = |reason: String| TierError::Source { at, reason };
-            let found = read(at).await.map_err(|error| refused(error.to_string()))?;
-            let (len, next, max_timestamp) = check(&found, at, end).map_err(refused)?;
-            // In a log that was compacted, a read can pass `end`.
-            let aborted = Vec::from_iter(found.aborted.iter().filter(|one| one.first_offset < next).copied());
+            let found = read(at).await;
+            let found =
+                found.map_err(|error| TierError::Log { code: error.code(), message: error.to_string() })?;
+            let checked = check(&found, at..end, at == id.base);
+            let (len, next, max_timestamp) = checked.map_err(|reason| TierError::Source { at, reason })?;
             let batches = log.append(found.data.slice(..len)).await?.ok_or_else(|| too_large(at))?;
-            let aborted =
-                bundle.append(encode_aborted(&aborted).into()).await?.ok_or_else(|| too_large(at))?;
-            chunks.push(Chunk { end: next, max_timestamp, batches, aborted });
+            unlisted.push((next, max_timestamp, batches));
+            aborted.extend(found.aborted.iter().map(|one| ((one.producer_id, one.first_offset), *one)));
             at = next;
+            if aborted.len() >= LIST_ENTRIES || at == end {
+                let list = encode_aborted(&Vec::from_iter(std::mem::take(&mut aborted).into_values()));
+                let aborted = bundle.append(list.into()).await?.ok_or_else(|| too_large(at))?;
+                chunks.extend(unlisted.drain(..).map(|(end, max_timestamp, batches)| Chunk {
+                    end,
+                    max_timestamp,
+                    batches,
+                    aborted,
+                }));
+            }
         }
         let max_timestamp = chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(Timestamp::NONE);
         let end_state = bundle.append(state.encode().into()).await?.ok_or_else(|| too_large(end))?;
         let index = Bytes::from(Index { chunks, end_state }.encode());
         let index = bundle.append(index).await?.ok_or_else(|| too_large(end))?;
+        let segment = Segment { id, end, bytes: log.len(), max_timestamp, last_written, index };
+        bundle.append(segment.footer()).await?;
         log.finish().await?;
         bundle.finish().await?;
-        Ok(Segment { id, end, bytes: log.len(), max_timestamp, last_written, index })
+        Ok(segment)
     };
     let written = written.await;
     if written.is_err() {
@@ -61,9 +78,10 @@ pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
     written
 }
 
-/// Checks the batches of a read at `from`. Of those before `end`, returns the size, the offset at which the next read
+/// Checks the batches of a read at the start of a range. Of those in the range, returns the size, the offset at which the next read
 /// begins, and the largest timestamp of a record.
-fn check(read: &LogRead, from: Offset, end: Offset) -> Result<(usize, Offset, Timestamp), String> {
+fn check(read: &LogRead, range: Range<Offset>, is_first: bool) -> Result<(usize, Offset, Timestamp), String> {
+    let Range { start: from, end } = range;
     if end > read.last_stable_offset {
         return Err(format!("only the records before {} are stable", read.last_stable_offset));
     }
@@ -72,14 +90,13 @@ fn check(read: &LogRead, from: Offset, end: Offset) -> Result<(usize, Offset, Ti
         let batch =
             batch.and_then(|batch| batch.verify().map(|()| batch)).map_err(|error| error.to_string())?;
         let header = batch.header;
+        // In a log that was compacted, the next batch can be far behind.
         if header.base_offset >= end {
             return Ok((len, end, max_timestamp));
         }
-        // Only the first batch may begin earlier: records before `from` can be deleted.
-        if header.next_offset() <= next
-            || header.next_offset() > end
-            || (len > 0 && header.base_offset < next)
-        {
+        // A segment's first batch may begin earlier, because its first records can be deleted.
+        let overlaps = header.base_offset < next && (len > 0 || !is_first);
+        if overlaps || header.next_offset() <= next || header.next_offset() > end {
             return Err(format!("the batch at {} is out of place", header.base_offset));
         }
         (len, next) = (len + batch.bytes.len(), header.next_offset());
@@ -91,5 +108,8 @@ fn check(read: &LogRead, from: Offset, end: Offset) -> Result<(usize, Offset, Ti
 }
 
 fn too_large(at: Offset) -> TierError {
-    TierError::Source { at, reason: "a part of the segment is too large to be read again".to_owned() }
+    TierError::Source {
+        at,
+        reason: "a batch or the state of the producers is too large to be read again".to_owned(),
+    }
 }

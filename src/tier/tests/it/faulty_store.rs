@@ -17,6 +17,8 @@ pub struct Requests {
     pub delay: Duration,
     /// The sizes of the parts of all uploads.
     pub parts: Vec<usize>,
+    /// The uploads that are neither complete nor aborted.
+    pub open_uploads: usize,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -61,6 +63,7 @@ impl ObjectStore for FaultyStore {
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         let upload = self.send(self.objects.put_multipart_opts(key, options)).await?;
+        self.requests().open_uploads += 1;
         Ok(Box::new(FaultyUpload { store: self.clone(), upload }))
     }
 
@@ -100,10 +103,11 @@ impl MultipartUpload for FaultyUpload {
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        self.store.send(self.upload.complete()).await
+        self.store.send(self.upload.complete()).await.inspect(|_| self.store.requests().open_uploads -= 1)
     }
 
     async fn abort(&mut self) -> Result<()> {
+        self.store.requests().open_uploads -= 1;
         self.upload.abort().await
     }
 }

@@ -1,7 +1,6 @@
 //! Manifests, their pages, and retention.
 
 use crate::harness::*;
-use proptest::prelude::*;
 use thalweg_core::{Offset, Timestamp};
 use thalweg_tier::*;
 
@@ -41,7 +40,7 @@ async fn a_long_list_is_written_once_and_nothing_is_left_of_it_at_the_end() {
         change(&mut next);
         let next = next.store(&partition.store, EPOCH, partition.attempt()).await.unwrap();
         let written = partition.store.requests().count - before;
-        partition.delete(&manifest.given_up_by(&next)).await;
+        partition.delete(&manifest.unused_after(&next)).await;
         assert!(load(&partition, "a", &next).await.unwrap() == next);
         let all = read_all(&partition.tier(1 << 20), &next, next.start(), 1).await.unwrap();
         assert!(all.len() as u64 == next.bytes() && partition.local(next.start()).starts_with(&all));
@@ -58,7 +57,7 @@ async fn a_long_list_is_written_once_and_nothing_is_left_of_it_at_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_cluster_reads_the_segments_in_place_and_never_gives_them_up() {
+async fn another_cluster_reads_the_segments_in_place_and_never_deletes_them() {
     let partition = Partition::new(200);
     partition.fill(10, 10);
     let original = partition.manifest([5, 10]).await;
@@ -71,8 +70,24 @@ async fn another_cluster_reads_the_segments_in_place_and_never_gives_them_up() {
     let mut expired = restored.clone();
     expired.raise_start(Offset(10));
     let expired = expired.store(&partition.store, EPOCH, 1).await.unwrap();
-    assert_eq!(restored.given_up_by(&expired), [restored.id().unwrap().key(&folder("b"))]);
-    assert_eq!(original.given_up_by(&expired), []);
+    assert_eq!(restored.unused_after(&expired), [restored.id().unwrap().key(&folder("b"))]);
+    assert_eq!(original.unused_after(&expired), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_direct_successor_makes_objects_unused() {
+    let partition = Partition::new(200);
+    partition.fill(10, 10);
+    let first = partition.manifest([5]).await;
+    // Restored controllers know only the first manifest, so two follow it.
+    let (lost, second) = (partition.extend(&first, [10]).await, partition.extend(&first, [8]).await);
+    let third = partition.extend(&second, [10]).await;
+    for (old, new) in
+        [(&lost, &first), (&lost, &second), (&lost, &third), (&first, &partition.manifest([]).await)]
+    {
+        assert_eq!(old.unused_after(new), []);
+    }
+    assert_eq!(second.unused_after(&third), [second.id().unwrap().key(&folder("a"))]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,12 +138,32 @@ async fn retention_keeps_all_that_is_within_its_limits() {
     assert_eq!([by_age(1_000, NOW), by_age(999, NOW), by_age(i64::MAX, NOW)], [0, 30, 0]);
     assert_eq!(by_age(999, now), 10, "a recent timestamp keeps its segment and the later ones");
     assert_eq!(by_age(999, Timestamp(i64::MAX)), 30, "one in the future does not");
+    let mut ahead = manifest.clone();
+    let mut start_with_future_write = |at: usize| {
+        let mut segment = manifest.segments()[at].clone();
+        segment.last_written = Timestamp(i64::MAX);
+        ahead.replace(segment).unwrap();
+        Retention { millis: Some(999), bytes: None }.start(&ahead, 0, now.into()).get()
+    };
+    assert_eq!([0, 2].map(&mut start_with_future_write), [30, 20], "such a segment goes with a later one");
     assert_eq!(Retention::default().start(&manifest, u64::MAX, now.into()), Offset(0));
 }
 
-proptest! {
-    #[test]
-    fn no_bytes_make_a_decoder_panic(bytes in prop::collection::vec(prop_oneof![4 => Just(0), 1 => 1..3_u8, 1 => any::<u8>()], 0..300)) {
-        decode_all(&bytes.into());
+#[tokio::test(start_paused = true)]
+async fn no_change_behind_the_checksum_makes_a_decoder_panic() {
+    let partition = Partition::new(200);
+    partition.fill(10, 10);
+    partition.extend(&partition.manifest([5]).await, [10]).await;
+    let mut decoded = 0;
+    for key in partition.keys().await.iter().filter(|key| key.extension() != Some("log")) {
+        let intact = partition.get(key).await;
+        // In a bundle, the index follows an end state of four bytes.
+        let intact = &intact[if key.extension() == Some("bundle") { 4 } else { 0 }..];
+        for (at, byte) in (0..intact.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|byte| (at, byte))) {
+            decode_all(&intact[..at].to_vec().into());
+            decode_all(&[&intact[..at], &[byte], &intact[at + 1..]].concat().into());
+            decoded += 1;
+        }
     }
+    assert!(decoded > 1_000);
 }

@@ -69,6 +69,11 @@ async fn compare_with_the_log(partition: &Partition, manifest: &Manifest, max_by
         if batches.flatten().any(|batch| batch.header.attributes.is_transactional()) {
             assert_eq!(read.aborted, local.aborted);
         }
+        // The read is as large as allowed, unless its chunk ends.
+        let rest =
+            tier.read(manifest, Read { needs_aborted: false, ..wanted(from, usize::MAX) }).await.unwrap();
+        let allowed = partition.log.read(from, max_bytes, ReadBound::Stored, true).unwrap();
+        assert_eq!((read.next_offset, rest.aborted), (allowed.next_offset.min(rest.next_offset), Vec::new()));
         let too_large = Read { whole_first: false, ..wanted(from, first.len() - 1) };
         let nothing = tier.read(manifest, too_large).await.unwrap();
         assert_eq!((nothing.data.len(), nothing.next_offset), (0, from));
@@ -110,6 +115,7 @@ async fn every_changed_or_missing_byte_is_noticed() {
     let ends = write(&partition, &[(0, 3, vec![1]), (0, 2, vec![2]), (1, 3, vec![3, 4])]);
     let manifest = partition.manifest(ends.last().copied()).await;
     let segment = &manifest.segments()[0];
+    assert_eq!(Segment::load(&partition.store, segment.id.clone()).await.as_ref(), Ok(segment));
     for key in [segment.id.log_key(), segment.id.bundle_key()] {
         let intact = partition.get(&key).await;
         for at in 0..intact.len() {
@@ -117,8 +123,10 @@ async fn every_changed_or_missing_byte_is_noticed() {
             {
                 partition.overwrite(&key, &bytes).await;
                 let tier = partition.tier(1 << 20);
-                let read =
-                    read_all(&tier, &manifest, Offset(0), 100).await.and(tier.end_state(segment).await);
+                let read = read_all(&tier, &manifest, Offset(0), 100)
+                    .await
+                    .and(tier.end_state(segment).await)
+                    .and(Segment::load(&partition.store, segment.id.clone()).await);
                 assert_eq!(read, Err(TierError::Damaged(key.clone())), "at {at}");
             }
         }
@@ -134,7 +142,8 @@ async fn a_reader_of_a_replaced_segment_goes_on_with_the_next_manifest() {
     let (old, tier) = (partition.manifest([10]).await, partition.tier(1 << 20));
     let mut new = old.clone();
     new.replace(partition.upload(0, 10).await.unwrap()).unwrap();
-    partition.delete(&old.given_up_by(&new)).await;
+    let new = new.store(&partition.store, EPOCH, 9).await.unwrap();
+    partition.delete(&old.unused_after(&new)).await;
     assert_eq!(tier.read(&old, wanted(Offset(3), 1)).await.unwrap_err().retriable(), Retriable::AfterRefresh);
     assert_eq!(read_all(&tier, &new, Offset(3), 1).await.unwrap(), partition.local(Offset(3)));
 }
@@ -186,7 +195,7 @@ async fn many_readers_with_a_small_cache_all_arrive() {
         });
         let watch = async {
             loop {
-                assert!(tier.memory_bytes() <= limit.max(45_000));
+                assert!(tier.memory_bytes() <= limit.max(45_000 + (16 << 10)));
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
@@ -198,19 +207,55 @@ async fn many_readers_with_a_small_cache_all_arrive() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_gives_up_early_gets_its_records_with_a_later_call() {
+async fn readers_whose_deadline_is_shorter_than_a_download_all_arrive() {
+    let partition = Partition::new(45_000);
+    partition.fill(80, 10_000);
+    let manifest = partition.manifest([40, 80]).await;
+    // There is room for two chunks.
+    let tier = partition.tier(140_000);
+    partition.store.requests().delay = Duration::from_millis(2_200);
+    let readers = (1..80).step_by(8).map(Offset).map(|from| {
+        let (tier, manifest) = (tier.clone(), manifest.clone());
+        tokio::spawn(async move {
+            loop {
+                match timeout(Duration::from_millis(500), tier.read(&manifest, wanted(from, 1))).await {
+                    Ok(read) => return assert_eq!(read.unwrap().next_offset, from.advance(1)),
+                    Err(_) => tokio::time::sleep(Duration::from_millis(900)).await,
+                }
+            }
+        })
+    });
+    let before = partition.store.requests().count;
+    timeout(Duration::from_secs(600), join_all(readers)).await.unwrap().into_iter().for_each(Result::unwrap);
+    assert_eq!(partition.store.requests().count - before, 2 + 10, "nothing is downloaded twice");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_of_the_store_is_not_kept() {
     let partition = Partition::new(200);
     partition.fill(2, 10);
     let (manifest, tier) = (partition.manifest([2]).await, partition.tier(1 << 20));
-    let read = || timeout(Duration::from_millis(500), tier.read(&manifest, wanted(Offset(1), 1)));
-    partition.store.requests().count = 0;
-    partition.store.requests().failing = Some(1);
-    assert!(matches!(read().await, Ok(Err(TierError::Unavailable(_)))));
-    partition.store.requests().count = 1;
-    partition.store.requests().delay = Duration::from_millis(2_200);
-    for _ in 0..8 {
-        assert!(read().await.is_err());
+    let next = partition.store.requests().count + 1;
+    partition.store.requests().failing = Some(next);
+    assert!(matches!(tier.read(&manifest, wanted(Offset(1), 1)).await, Err(TierError::Unavailable(_))));
+    assert_eq!(tier.memory_bytes(), 0);
+    assert_eq!(read_all(&tier, &manifest, Offset(1), 1).await.unwrap(), partition.local(Offset(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_share_the_lists_of_aborted_transactions() {
+    let partition = Partition::new(20_000);
+    let steps = Vec::from_iter((0..3_000).flat_map(|n| [(n % 3, 3, vec![1]), ((n + 1) % 3, 0, vec![])]));
+    let manifest = partition.manifest(write(&partition, &steps).pop()).await;
+    let (tier, before) = (partition.tier(8 << 20), partition.store.requests().count);
+    let (mut from, mut chunks) = (Offset(0), 0);
+    while from < manifest.end() {
+        let read = tier.read(&manifest, wanted(from, usize::MAX)).await.unwrap();
+        assert_eq!(
+            read.aborted,
+            partition.log.read(from, 20_000, ReadBound::StoredStable, true).unwrap().aborted
+        );
+        (from, chunks) = (read.next_offset, chunks + 1);
     }
-    assert_eq!(read().await.unwrap().unwrap().data, partition.local(Offset(1)));
-    assert_eq!(partition.store.requests().count, 3);
+    assert_eq!(partition.store.requests().count - before, chunks + 1 + 2, "the index and two lists");
 }

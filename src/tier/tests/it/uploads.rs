@@ -2,8 +2,9 @@
 
 use crate::harness::*;
 use std::future::ready;
+use std::time::Duration;
 use thalweg_core::batch::{ProducerStamp, empty_batch};
-use thalweg_core::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Retriable, Sequence};
+use thalweg_core::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Retriable, Sequence};
 use thalweg_log::leader_epoch::EpochStart;
 use thalweg_log::{LogRead, ReadBound};
 use thalweg_tier::*;
@@ -16,7 +17,10 @@ async fn an_upload_that_fails_at_any_request_leaves_no_object() {
     for failing in 1.. {
         *partition.store.requests() = Default::default();
         partition.store.requests().failing = Some(failing);
-        match partition.upload(0, 20).await {
+        let uploaded = partition.upload(0, 20).await;
+        tokio::task::yield_now().await;
+        assert_eq!(partition.store.requests().open_uploads, 0);
+        match uploaded {
             Err(error) => assert_eq!((error.retriable(), partition.keys().await.len()), (Retriable::Yes, 0)),
             Ok(segment) => {
                 assert_eq!(failing, 7, "the beginning, three parts, the end and the bundle");
@@ -99,4 +103,40 @@ async fn a_new_replica_gets_the_state_at_the_end_of_a_segment() {
     let read = |at| ready(partition.log.read(at, 200, ReadBound::StoredStable, true));
     let segment = upload(&partition.store, partition.id(0), (Offset(3), &state), NOW, read).await.unwrap();
     assert_eq!(partition.tier(1 << 20).end_state(&segment).await, Ok(state));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_that_is_dropped_is_aborted() {
+    let partition = Partition::new(CHUNK_BYTES);
+    partition.fill(20, 900_000);
+    partition.store.requests().delay = Duration::from_secs(2);
+    assert!(tokio::time::timeout(Duration::from_secs(5), partition.upload(0, 20)).await.is_err());
+    assert_eq!(partition.store.requests().open_uploads, 1);
+    tokio::task::yield_now().await;
+    assert_eq!(partition.store.requests().open_uploads, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_of_deleted_records_is_not_retried() {
+    let partition = Partition::new(200);
+    partition.fill(5, 10);
+    partition.log.delete_records(Offset(2)).unwrap();
+    let error = partition.upload(0, 5).await.unwrap_err();
+    assert!(matches!(error, TierError::Log { code: ErrorCode::OffsetOutOfRange, .. }));
+    assert_eq!(error.retriable(), Retriable::No);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_and_its_manifest_can_run_in_a_task() {
+    let partition = Partition::new(200);
+    partition.fill(3, 10);
+    let (store, log, id) = (partition.store.clone(), partition.log.clone(), partition.id(0));
+    let task = tokio::spawn(async move {
+        let read = |at| ready(log.read(at, 200, ReadBound::StoredStable, true));
+        let mut manifest = Manifest::new(folder("a"), Offset(0));
+        manifest.append(upload(&store, id, (Offset(3), &EndState::default()), NOW, read).await?)?;
+        let id = manifest.store(&store, EPOCH, 0).await?.id().unwrap();
+        Manifest::load(&store, folder("a"), id).await
+    });
+    assert_eq!(task.await.unwrap().unwrap().end(), Offset(3));
 }
