@@ -182,7 +182,10 @@ impl Sending<'_> {
             _ if self.results.failed() > 0 => Ok(false),
             Ok(()) => Ok(true),
             Err(error) => {
-                if error.code() != Some(ErrorCode::MessageTooLarge) {
+                // A transaction also has this code if the broker has refused an earlier record.
+                if !matches!(error, TransactionError::Send(_))
+                    || error.code() != Some(ErrorCode::MessageTooLarge)
+                {
                     return Err(self.failed(&error, error.code()));
                 }
                 // The producer's own limit. That of the topic is checked by the broker.

@@ -6,6 +6,7 @@ use crate::error::CliError;
 use crate::leader::warn_without_leader;
 use crate::signals::{exit_on_second_signal, stop_signal};
 use futures_util::future::BoxFuture;
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::time::Duration;
 use thalweg_client::{
@@ -18,6 +19,8 @@ use tokio::time::{Instant, timeout_at};
 /// After this time without input, the id is renewed before the next transaction. It is short, because the
 /// command does not know when the coordinators let an id expire.
 const RENEW_AFTER: Duration = Duration::from_secs(1);
+/// How long the callbacks of a failed transaction may take after the producer is closed.
+const CALLBACK_WAIT: Duration = Duration::from_secs(5);
 
 /// What is committed so far.
 #[derive(Default)]
@@ -46,10 +49,16 @@ pub(super) async fn run(
         "stopped without ending the transaction: it is aborted after its timeout",
     ));
     let mut input = UntilSignal { input, stop: Box::pin(stop_signal()), is_stopped: false };
-    let written = write(sending, &mut producer, &mut input, &mut committed).await;
+    let (_, mut noted) = mpsc::channel(1);
+    let mut written = write(sending, &mut producer, &mut input, &mut committed, &mut noted).await;
     // Wait until a failed transaction is aborted. Otherwise its records would block readers until its
     // timeout.
     let closed = producer.close().await;
+    // The transaction can fail before the callback of the record that was refused has run.
+    let _ = timeout_at(Instant::now() + CALLBACK_WAIT, noted.recv()).await;
+    if let Some(place) = sending.results.take_failure().and_then(|failure| failure.place) {
+        written = written.map_err(|error| error.with_detail(format_args!(" ({place})")));
+    }
     let Committed { records, transactions } = committed;
     let (records_end, transactions_end) =
         (if records == 1 { "" } else { "s" }, if transactions == 1 { "" } else { "s" });
@@ -83,17 +92,20 @@ impl UntilSignal<'_, '_> {
     }
 }
 
+/// `noted` becomes a channel that is closed when all outcomes of the last transaction are noted.
 async fn write(
     sending: &Sending<'_>,
     producer: &mut TransactionalProducer,
     input: &mut UntilSignal<'_, '_>,
     committed: &mut Committed,
+    noted: &mut mpsc::Receiver<Infallible>,
 ) -> Result<(), CliError> {
     let is_whole = sending.args.transaction_ms.is_none() && sending.args.transaction_records.is_none();
     // While the input is idle, no transaction is open.
     while let Some(first) = input.next().await? {
         let mut transaction = producer.begin().await.map_err(|error| refused(sending, &error))?;
-        let (open, mut noted) = mpsc::channel(1);
+        let open;
+        (open, *noted) = mpsc::channel(1);
         let target = Target::Transaction(&transaction, open);
         let (mut next, mut count, mut is_read) = (Some(first), 0, true);
         let until = sending.args.transaction_ms.map(|millis| Instant::now() + Duration::from_millis(millis));
@@ -174,12 +186,6 @@ fn refused(sending: &Sending<'_>, error: &TransactionError) -> CliError {
         TransactionError::TimedOut { .. } => CliError::failed(error).with_hint(
             "commit more often with --transaction-ms or --transaction-records, or raise --transaction-timeout-ms",
         ),
-        error => {
-            let failed = sending.failed(error, error.code());
-            match sending.results.take_failure().and_then(|failure| failure.place) {
-                Some(place) => failed.with_detail(format_args!(" ({place})")),
-                None => failed,
-            }
-        }
+        error => sending.failed(error, error.code()),
     }
 }
