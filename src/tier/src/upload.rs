@@ -78,8 +78,8 @@ pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
     written
 }
 
-/// Checks the batches of a read at the start of a range. Of those in the range, returns the size, the offset at which the next read
-/// begins, and the largest timestamp of a record.
+/// Checks the batches of a read that began at the start of `range`, and ignores those after its end. Returns their size,
+/// the offset of the next read, and their largest timestamp.
 fn check(read: &LogRead, range: Range<Offset>, is_first: bool) -> Result<(usize, Offset, Timestamp), String> {
     let Range { start: from, end } = range;
     if end > read.last_stable_offset {

@@ -209,7 +209,7 @@ impl Answer {
             }
         };
         let (bytes, has_more) = (batches.bytes(), batches.has_more());
-        // A read that an earlier call has begun had only the room that was left in that answer.
+        // A read from an earlier call was limited to the room in that call's answer. Repeat it with the new limits.
         let had_no_room = bytes == 0
             && has_more
             && batches.next_offset == from

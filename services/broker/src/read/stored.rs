@@ -77,7 +77,7 @@ impl Fetcher {
         share.resize(size(sessions, redirected.len()));
 
         if !local.answers.has_room() {
-            // Otherwise it could wait for memory that it holds itself.
+            // The session must not wait for memory that its own reads hold.
             session.cancel_reads();
             let _ = tokio::time::timeout_at(until, local.answers.room()).await;
         }

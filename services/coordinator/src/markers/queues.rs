@@ -46,13 +46,13 @@ pub struct MarkerQueues {
     next_request: u64,
     /// Whether a marker has begun to wait for newer metadata.
     needs_version: bool,
-    /// The orders for which the controllers were asked.
-    checked: Checked,
+    /// The latest request for the controllers' version.
+    last_check: VersionCheck,
 }
 
-/// The orders that were added before the controllers were asked for the version of their metadata.
+/// A request for the version of the controllers' metadata. Its answer applies to the orders below this number.
 #[derive(Debug, Clone, Copy)]
-pub struct Checked(u64);
+pub struct VersionCheck(u64);
 
 #[derive(Debug)]
 struct Order {
@@ -139,7 +139,7 @@ impl MarkerQueues {
             requests: HashMap::new(),
             next_request: 0,
             needs_version: false,
-            checked: Checked(0),
+            last_check: VersionCheck(0),
         }
     }
 
@@ -186,25 +186,25 @@ impl MarkerQueues {
         moved.iter().filter_map(|key| self.place(key, image, now)).collect()
     }
 
-    /// If a marker waits for newer metadata, ask the controllers for their version, and pass it with the result to
-    /// [`version_is`](Self::version_is).
-    pub fn take_version_check(&mut self) -> Option<Checked> {
+    /// Returns a check if a marker has begun to wait for newer metadata. Then ask the controllers for their version, and
+    /// call [`finish_version_check`](Self::finish_version_check).
+    pub fn take_version_check(&mut self) -> Option<VersionCheck> {
         std::mem::take(&mut self.needs_version).then(|| {
-            self.checked = Checked(self.next_order);
-            self.checked
+            self.last_check = VersionCheck(self.next_order);
+            self.last_check
         })
     }
 
-    /// Takes the controllers' version. An order with a newer one is from before they were restored, and must not wait
-    /// for it.
-    pub fn version_is(
+    /// Takes the controllers' version. If an order names a newer version, the controllers were restored since. That
+    /// order then stops waiting.
+    pub fn finish_version_check(
         &mut self,
-        checked: Checked,
+        check: VersionCheck,
         current: MetadataVersion,
         image: &MetadataImage,
         now: Duration,
     ) -> Vec<Receipt> {
-        for (_, Order { order, .. }) in self.orders.iter_mut().filter(|(number, _)| **number < checked.0) {
+        for (_, Order { order, .. }) in self.orders.iter_mut().filter(|(number, _)| **number < check.0) {
             order.metadata_version = order.metadata_version.min(current);
         }
         self.image_changed(image, now)
@@ -217,7 +217,7 @@ impl MarkerQueues {
         if partition.is_none() && image.version() >= order.metadata_version {
             return self.settle(key, false);
         }
-        self.needs_version |= partition.is_none() && key.0 >= self.checked.0;
+        self.needs_version |= partition.is_none() && key.0 >= self.last_check.0;
         let leader = partition.map(|partition| partition.leader).filter(|leader| *leader != BrokerId::NONE);
         self.unqueue(key);
         let place = self.markers.get_mut(key)?;

@@ -42,7 +42,7 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
             versions.extend(
                 queues
                     .take_version_check()
-                    .map(|checked| current_version(&node).map(move |current| (checked, current))),
+                    .map(|check| current_version(&node).map(move |current| (check, current))),
             );
         }
         let wake = queues.next_wake().map(|at| node.started + at);
@@ -51,8 +51,8 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
             Some((number, answer)) = answers.next(), if !answers.is_empty() => {
                 queues.answered(number, answer, node.now().mono)
             }
-            Some((checked, current)) = versions.next(), if !versions.is_empty() => {
-                queues.version_is(checked, current, &node.metadata.snapshot(), node.now().mono)
+            Some((check, current)) = versions.next(), if !versions.is_empty() => {
+                queues.finish_version_check(check, current, &node.metadata.snapshot(), node.now().mono)
             }
             count = orders.recv_many(&mut taken, MAX_ORDERS_AT_ONCE) => {
                 if count == 0 {

@@ -205,8 +205,8 @@ fn only_newer_metadata_shows_that_a_topic_is_deleted() {
     };
     assert!(world.queues.add(order.clone(), &world.image, world.now).is_empty());
     assert!(world.requests().is_empty(), "it waits for that metadata");
-    let checked = world.queues.take_version_check().unwrap();
-    assert!(world.queues.version_is(checked, version, &world.image, world.now).is_empty());
+    let check = world.queues.take_version_check().unwrap();
+    assert!(world.queues.finish_version_check(check, version, &world.image, world.now).is_empty());
     assert!(world.queues.take_version_check().is_none(), "the controllers are asked once");
     world.run(Command::DeleteTopic(delete));
     assert_eq!(world.queues.image_changed(&world.image, world.now).len(), 1);
@@ -214,9 +214,9 @@ fn only_newer_metadata_shows_that_a_topic_is_deleted() {
     // The controllers were restored, and do not reach the version. Their answer says nothing about a later order.
     let lost = MarkerOrder { metadata_version: MetadataVersion(1_000), ..order };
     assert!(world.queues.add(lost.clone(), &world.image, world.now).is_empty());
-    let checked = world.queues.take_version_check().unwrap();
+    let check = world.queues.take_version_check().unwrap();
     world.queues.add(MarkerOrder { id: TransactionalId::new("d").unwrap(), ..lost }, &world.image, world.now);
-    assert_eq!(world.queues.version_is(checked, version, &world.image, world.now).len(), 1);
+    assert_eq!(world.queues.finish_version_check(check, version, &world.image, world.now).len(), 1);
     assert!(world.queues.take_version_check().is_some());
 }
 
