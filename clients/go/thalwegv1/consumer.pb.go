@@ -918,8 +918,11 @@ type FetchStreamStart struct {
 	// With ROUTING_ANY_BROKER: a partition fails if its next records are deleted, or if its leader changes or
 	// cannot be reached. The client then assigns it again. Default: the broker continues by itself.
 	ReportFailures bool `protobuf:"varint,5,opt,name=report_failures,json=reportFailures,proto3" json:"report_failures,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Messages have no records. Their next_offset is the end of what the caller may read. Use this to learn
+	// which partitions are worth a Fetch. Each message costs one byte of credit. Older brokers send records.
+	OffsetsOnly   bool `protobuf:"varint,6,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FetchStreamStart) Reset() {
@@ -983,6 +986,13 @@ func (x *FetchStreamStart) GetRouting() Routing {
 func (x *FetchStreamStart) GetReportFailures() bool {
 	if x != nil {
 		return x.ReportFailures
+	}
+	return false
+}
+
+func (x *FetchStreamStart) GetOffsetsOnly() bool {
+	if x != nil {
+		return x.OffsetsOnly
 	}
 	return false
 }
@@ -2396,13 +2406,14 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x06assign\x18\x02 \x01(\v2\x1d.thalweg.v1.FetchStreamAssignH\x00R\x06assign\x12=\n" +
 	"\bunassign\x18\x03 \x01(\v2\x1f.thalweg.v1.FetchStreamUnassignH\x00R\bunassign\x127\n" +
 	"\x06credit\x18\x04 \x01(\v2\x1d.thalweg.v1.FetchStreamCreditH\x00R\x06creditB\t\n" +
-	"\acommand\"\xa2\x02\n" +
+	"\acommand\"\xc5\x02\n" +
 	"\x10FetchStreamStart\x120\n" +
 	"\x06format\x18\x01 \x01(\x0e2\x18.thalweg.v1.RecordFormatR\x06format\x12C\n" +
 	"\x0fisolation_level\x18\x02 \x01(\x0e2\x1a.thalweg.v1.IsolationLevelR\x0eisolationLevel\x12+\n" +
 	"\x0fmax_chunk_bytes\x18\x03 \x01(\rH\x00R\rmaxChunkBytes\x88\x01\x01\x12-\n" +
 	"\arouting\x18\x04 \x01(\x0e2\x13.thalweg.v1.RoutingR\arouting\x12'\n" +
-	"\x0freport_failures\x18\x05 \x01(\bR\x0ereportFailuresB\x12\n" +
+	"\x0freport_failures\x18\x05 \x01(\bR\x0ereportFailures\x12!\n" +
+	"\foffsets_only\x18\x06 \x01(\bR\voffsetsOnlyB\x12\n" +
 	"\x10_max_chunk_bytes\"i\n" +
 	"\x11FetchStreamAssign\x12@\n" +
 	"\n" +

@@ -4061,6 +4061,10 @@ pub struct FetchStreamStart {
     /// cannot be reached. The client then assigns it again. Default: the broker continues by itself.
     #[prost(bool, tag = "5")]
     pub report_failures: bool,
+    /// Messages have no records. Their next_offset is the end of what the caller may read. Use this to learn
+    /// which partitions are worth a Fetch. Each message costs one byte of credit. Older brokers send records.
+    #[prost(bool, tag = "6")]
+    pub offsets_only: bool,
 }
 /// Partitions to read.
 #[derive(Clone, PartialEq, ::prost::Message)]

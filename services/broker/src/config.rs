@@ -264,6 +264,11 @@ pub struct BrokerLimits {
     /// The most bytes of all fetch sessions of Kafka's clients. One caller gets a quarter. Beyond it, clients fetch
     /// without a session.
     pub fetch_sessions_bytes: usize,
+    /// The most bytes of all reads from the disks, until their readers take them. Beyond it, these reads wait. Reads from
+    /// the page cache do not.
+    pub disk_reads_bytes: usize,
+    /// From this number of partitions on, the broker watches those of a member between its polls.
+    pub min_watched_partitions: usize,
     /// How many bytes one Fetch reads from one partition if the request does not set a limit.
     pub partition_fetch_bytes: usize,
     /// The most bytes in one message of a FetchStream.
@@ -282,6 +287,8 @@ impl Default for BrokerLimits {
             max_fetch_bytes: DEFAULT_MAX_FETCH_BYTES,
             fetch_answers_bytes: DEFAULT_FETCH_ANSWERS_BYTES,
             fetch_sessions_bytes: DEFAULT_FETCH_SESSIONS_BYTES,
+            disk_reads_bytes: 256 << 20,
+            min_watched_partitions: 32,
             partition_fetch_bytes: DEFAULT_PARTITION_FETCH_BYTES,
             max_chunk_bytes: DEFAULT_MAX_CHUNK_BYTES,
         }
@@ -304,6 +311,7 @@ impl BrokerLimits {
             ("limits.max_inflated_bytes", self.max_inflated_bytes),
             ("limits.max_fetch_bytes", self.max_fetch_bytes),
             ("limits.fetch_answers_bytes", self.fetch_answers_bytes),
+            ("limits.disk_reads_bytes", self.disk_reads_bytes),
             ("limits.partition_fetch_bytes", self.partition_fetch_bytes),
             ("limits.max_chunk_bytes", self.max_chunk_bytes),
         ];

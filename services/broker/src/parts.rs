@@ -104,6 +104,7 @@ impl Parts {
             engine: Arc::clone(&engine),
             controller,
             answers: Arc::clone(&answers),
+            disk_reads: ByteBudget::new(config.limits.disk_reads_bytes),
             session_memory: SessionMemory::new(config.limits.fetch_sessions_bytes),
             in_flight: ByteBudget::new(config.limits.in_flight_bytes),
             other_certificates: Default::default(),
@@ -149,6 +150,7 @@ impl Parts {
             transactions: Arc::clone(&transactions),
             forwarder: Arc::clone(&forwarder),
             member_streams: Default::default(),
+            watches: Default::default(),
         });
         let operations =
             Operations::new(&local, &writes, &forwarder, &transactions, groups, Arc::clone(&access));

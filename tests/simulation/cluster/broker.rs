@@ -158,6 +158,10 @@ impl BrokerNode {
         if self.id % 3 == 0 {
             config.max_unsynced_bytes = 32 << 10;
         }
+        // Two brokers in three watch the partitions of all members that poll.
+        if self.id % 3 != 1 {
+            config.limits.min_watched_partitions = 1;
+        }
         // Messages take much longer than in a real network.
         config.intervals.marker_delay = Duration::from_millis(400);
         config.advertise = Some(format!("{}:{PUBLIC_PORT}", self.name));

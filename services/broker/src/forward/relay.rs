@@ -584,6 +584,7 @@ pub fn weight(data: &v1::PartitionData) -> (usize, u64) {
     match &data.data {
         Some(Data::RecordBatches(batches)) => (batches.len(), decode::count_records(batches)),
         Some(Data::Records(set)) => (set.records.iter().map(decode::weight).sum(), set.records.len() as u64),
-        None => (0, 0),
+        // A message with only offsets.
+        None => (1, 0),
     }
 }

@@ -69,6 +69,7 @@ pub async fn tail(
     }
     let start = v1::FetchStreamStart {
         report_failures: false,
+        offsets_only: false,
         format: v1::RecordFormat::Records as i32,
         isolation_level: request.isolation_level,
         max_chunk_bytes: Some(CHUNK_BYTES),

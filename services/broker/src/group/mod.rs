@@ -22,5 +22,6 @@ pub mod poll;
 pub mod reset;
 mod start_offsets;
 pub mod subscribe;
+mod watches;
 
 pub use parts::Groups;

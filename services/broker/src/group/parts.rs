@@ -5,6 +5,7 @@ use crate::config::BrokerConfig;
 use crate::coordinator::Coordinators;
 use crate::forward::Forwarder;
 use crate::group::member_streams::MemberStreams;
+use crate::group::watches::Watches;
 use crate::transaction::Transactions;
 use std::sync::Arc;
 use thalweg_partition::Engine;
@@ -25,4 +26,6 @@ pub struct Groups {
     pub forwarder: Arc<Forwarder>,
     /// The members that have a Subscribe stream here.
     pub member_streams: MemberStreams,
+    /// The watched partitions of members that poll.
+    pub watches: Arc<Watches>,
 }

@@ -1,4 +1,4 @@
-//! Join and Poll: a group member that uses unary calls. The broker keeps no state between two calls, because
+//! Join and Poll: a group member that uses unary calls. The broker needs no state between two calls, because
 //! the cursor has it. So any broker can serve any poll, and the client can repeat a poll whose answer was
 //! lost.
 //!

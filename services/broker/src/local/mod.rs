@@ -5,7 +5,7 @@ pub mod flush_times;
 pub mod session_memory;
 mod set_aside;
 
-use crate::byte_budget::ByteBudget;
+use crate::byte_budget::{ByteBudget, Charge};
 use crate::config::BrokerConfig;
 use crate::controller::ControllerLink;
 use arc_swap::ArcSwap;
@@ -21,6 +21,9 @@ use tokio::time::Instant;
 /// How long to wait until this broker's metadata has the version that the controllers reported.
 const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The least size that a read from a disk counts as. Its first batch can exceed its limit, and it needs a thread.
+const MIN_DISK_READ_BYTES: usize = 1 << 20;
+
 /// This broker's partitions and metadata, and its link to the controllers.
 pub struct Local {
     /// The broker's configuration.
@@ -31,7 +34,9 @@ pub struct Local {
     pub controller: Arc<ControllerLink>,
     /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
     pub answers: Arc<ByteBudget>,
-    /// The memory of the fetch sessions of Kafka's clients.
+    /// Limits the buffers of all reads from the disks.
+    pub disk_reads: Arc<ByteBudget>,
+    /// The memory of the fetch sessions of Kafka's clients, and of the watched partitions of polling members.
     pub session_memory: Arc<SessionMemory>,
     /// The memory of writes that wait for their acknowledgement.
     pub in_flight: Arc<ByteBudget>,
@@ -42,6 +47,12 @@ pub struct Local {
 }
 
 impl Local {
+    /// Waits until there is memory for a read of `max_bytes` from a disk. Keep the charge as long as its buffer.
+    pub async fn room_for_disk_read(&self, max_bytes: usize) -> Charge {
+        self.disk_reads.room().await;
+        self.disk_reads.charge(max_bytes.max(MIN_DISK_READ_BYTES))
+    }
+
     /// When a call must give up waiting. `deadline` is the time by which its answer must be sent, if it has a
     /// deadline.
     pub fn until(&self, deadline: Option<Instant>) -> Instant {

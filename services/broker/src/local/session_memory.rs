@@ -1,4 +1,4 @@
-//! [`SessionMemory`]: limits what a broker remembers between the fetches of Kafka's clients.
+//! [`SessionMemory`]: limits what a broker remembers between the fetches of Kafka's clients, and between polls.
 
 use crate::access::Caller;
 use crate::byte_budget::{ByteBudget, Charge};

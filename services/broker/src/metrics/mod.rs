@@ -74,7 +74,7 @@ static ISR_EXPANDS: Family =
     Family::counter("thalweg_isr_expands_total", "How often the ISR of a partition led here grew.", &[]);
 static BUDGET: Family = Family::gauge(
     "thalweg_broker_budget_bytes",
-    "Bytes held: of produce requests not acknowledged, of unary fetch answers not sent, of fetch sessions, of messages that are being received.",
+    "Bytes held: of produce requests not acknowledged, of unary fetch answers not sent, of fetch sessions, of reads from disks, of messages that are being received.",
     &["budget"],
 );
 static BUDGET_LIMIT: Family = Family::gauge(
@@ -382,10 +382,11 @@ fn directory(dir: &DirState, samples: &mut Samples<'_>) {
 }
 
 fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
-    let all: [(&str, &ByteBudget); 5] = [
+    let all: [(&str, &ByteBudget); 6] = [
         ("produce", &parts.writes.in_flight),
         ("fetch", &parts.local.answers),
         ("fetch_sessions", parts.local.session_memory.budget()),
+        ("disk_reads", &parts.local.disk_reads),
         ("receive", &parts.half_received),
         ("receive_internal", &parts.half_received_internal),
     ];

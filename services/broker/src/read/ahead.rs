@@ -91,7 +91,7 @@ impl ReadAhead {
                 return;
             }
             let limits = ReadLimits { max_bytes, whole_first: false };
-            let turn = async { local.answers.charge(max_bytes) };
+            let turn = || local.room_for_disk_read(max_bytes);
             // After an error, the request reads by itself and gets the error.
             let batches = read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await;
             if let Some(batches) = batches.ok().filter(|batches| batches.records > 0) {

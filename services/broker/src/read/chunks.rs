@@ -87,10 +87,14 @@ impl Chunks {
     /// error, the partition is not assigned any more. A chunk can have no records and only a higher offset: after the
     /// last batch that the reader must not see, and in a long aborted transaction.
     pub fn next(&mut self, max_bytes: usize, max_records: u64) -> Option<(Assigned, Result<Chunk, Refusal>)> {
+        let limits = match self.options.format {
+            Format::Offsets => ReadLimits { max_bytes: 0, whole_first: false },
+            Format::Records | Format::Batches => ReadLimits { max_bytes, whole_first: true },
+        };
         self.reader.take_notifications();
         loop {
             let Some((key, result)) = self.reader.take_finished() else {
-                match self.reader.begin_next(|_, _| ReadLimits { max_bytes, whole_first: true }) {
+                match self.reader.begin_next(|_, _| limits) {
                     true => continue,
                     false => return None,
                 }

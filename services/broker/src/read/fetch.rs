@@ -38,7 +38,7 @@ pub async fn fetch(
         1 => Err(error),
         _ => Ok(partition_error(wanted.topic.clone(), wanted.partition, 0, &error)),
     };
-    let mut reader = Reader::for_answers(Arc::clone(local), options.read.bound, None);
+    let mut reader = Reader::new(Arc::clone(local), options.read.bound);
     reader.set_rack(&request.rack);
     for one in &request.partitions {
         let wanted = Wanted {

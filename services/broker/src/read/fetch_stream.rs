@@ -131,7 +131,7 @@ impl FetchStream {
             let (Assigned { topic, index, tag, .. }, outcome) = reader.next(max_bytes, max_records)?;
             let refusal = match outcome {
                 Ok(chunk) => {
-                    self.credit.spend(chunk.bytes, || chunk.records);
+                    self.credit.spend(if chunk.data.is_some() { chunk.bytes } else { 1 }, || chunk.records);
                     if chunk.has_more {
                         self.pause = self.local.engine.bulk_reads.reserve(chunk.bytes);
                     }
@@ -229,8 +229,9 @@ impl FetchStream {
             ));
         }
         check_routing(start.routing)?;
+        let format = Format::of(start.format)?;
         let options = ReadOptions {
-            format: Format::of(start.format)?,
+            format: if start.offsets_only { Format::Offsets } else { format },
             bound: read_bound(start.isolation_level)?,
             max_inflated_bytes: limits.max_inflated_bytes,
         };

@@ -27,6 +27,7 @@ use thalweg_core::stored_read::Ends;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::read::Batches;
+use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
 
 /// The format in which records are returned.
@@ -36,6 +37,8 @@ pub enum Format {
     Records,
     /// Batches as they are stored.
     Batches,
+    /// No records, only the offset at which they end.
+    Offsets,
 }
 
 impl Format {
@@ -102,8 +105,8 @@ pub struct Amount {
 /// Data of one partition.
 #[derive(Debug)]
 pub struct Chunk {
-    /// The data.
-    pub data: v1::partition_data::Data,
+    /// The data. `None` with [`Format::Offsets`].
+    pub data: Option<Data>,
     /// The size of the data, in bytes.
     pub bytes: usize,
     /// The number of its records.
@@ -130,7 +133,11 @@ impl Chunk {
         let stored = batches.take_joined();
         let Batches { mut records, mut next_offset, readable_end, ends, last_epoch, .. } = batches;
         let (bytes, data) = match options.format {
-            Format::Batches => (stored.len(), v1::partition_data::Data::RecordBatches(stored)),
+            Format::Offsets => {
+                next_offset = next_offset.max(readable_end);
+                (0, None)
+            }
+            Format::Batches => (stored.len(), Some(Data::RecordBatches(stored))),
             Format::Records => {
                 let Amount { max_bytes, max_records, until } = amount;
                 let max_inflated_bytes = options.max_inflated_bytes;
@@ -143,7 +150,7 @@ impl Chunk {
                 if !decoded.is_complete {
                     next_offset = decoded.next_offset;
                 }
-                (decoded.bytes, v1::partition_data::Data::Records(v1::RecordSet { records: decoded.records }))
+                (decoded.bytes, Some(Data::Records(v1::RecordSet { records: decoded.records })))
             }
         };
         Ok(Chunk {
@@ -170,7 +177,7 @@ impl Chunk {
             error: None,
             last_leader_epoch: Some(self.last_epoch.get()),
             skipped: None,
-            data: Some(self.data),
+            data: self.data,
         }
     }
 }

@@ -13,7 +13,6 @@ use super::SETTLE_TIMEOUT;
 use super::ahead::{Position, ReadAhead};
 use super::confirm_leader::Refusal;
 use super::contacts::Contacts;
-use crate::byte_budget::ByteBudget;
 use crate::local::Local;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
@@ -72,8 +71,6 @@ pub struct Reader<T> {
     /// A read that has ended during [`Reader::changed`].
     done: Option<Done>,
     disk: Arc<Semaphore>,
-    /// The budget that counts the buffers of reads from the disk.
-    budget: Option<Arc<ByteBudget>>,
     ahead: Option<Arc<ReadAhead>>,
     contacts: Contacts,
     /// Whether the caller is known to be in another rack.
@@ -116,18 +113,15 @@ impl<T> Reader<T> {
             reading: FuturesUnordered::new(),
             done: None,
             disk: Arc::new(Semaphore::new(DISK_READS)),
-            budget: None,
             ahead: None,
             contacts: Contacts::default(),
             is_in_other_rack: false,
         }
     }
 
-    /// A reader for calls with one answer. Its reads count against the broker's memory for answers. It takes what
-    /// `ahead` has read.
-    pub fn for_answers(local: Arc<Local>, bound: ReadBound, ahead: Option<Arc<ReadAhead>>) -> Reader<T> {
-        let budget = Some(Arc::clone(&local.answers));
-        Reader { budget, ahead, ..Reader::new(local, bound) }
+    /// A reader that takes what `ahead` has read.
+    pub fn with_read_ahead(local: Arc<Local>, bound: ReadBound, ahead: Arc<ReadAhead>) -> Reader<T> {
+        Reader { ahead: Some(ahead), ..Reader::new(local, bound) }
     }
 
     /// The broker.
@@ -264,14 +258,6 @@ impl<T> Reader<T> {
         self.read_again(key);
     }
 
-    /// Gives up the reads that have begun. Their partitions are read first next time.
-    pub fn cancel_reads(&mut self) {
-        if self.is_reading() {
-            Vec::from_iter(self.keys()).into_iter().for_each(|key| self.cancel(key));
-            self.reading.clear();
-        }
-    }
-
     /// Lets a partition be read after those that are ready now.
     pub fn read_again(&mut self, key: Key) {
         let slot = self.slot_mut(key);
@@ -322,7 +308,7 @@ impl<T> Reader<T> {
             }
         };
         let (at, limits) = (self.position(key), limits(key, self.value(key)));
-        let (disk, budget, ahead) = (Arc::clone(&self.disk), self.budget.clone(), self.ahead.clone());
+        let (local, disk, ahead) = (Arc::clone(&self.local), Arc::clone(&self.disk), self.ahead.clone());
         let follower = self.slot(key).follower.clone();
         let reading = async move {
             if let Some((contact, ping)) = follower
@@ -337,8 +323,9 @@ impl<T> Reader<T> {
             if let Some(batches) = ahead.and_then(|ahead| ahead.take(&at, limits.max_bytes)) {
                 return Ok(batches);
             }
-            let turn =
-                async { (disk.acquire_owned().await, budget.map(|budget| budget.charge(limits.max_bytes))) };
+            let turn = || async {
+                (Arc::clone(&disk).acquire_owned().await, local.room_for_disk_read(limits.max_bytes).await)
+            };
             read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await
         };
         let (handle, registration) = AbortHandle::new_pair();

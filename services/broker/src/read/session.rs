@@ -59,7 +59,7 @@ impl Session {
     /// A session without partitions, with the settings of a request.
     pub fn new(local: &Arc<Local>, request: &StoredFetch, ahead: &Arc<ReadAhead>) -> Session {
         let bound = if request.committed_only { ReadBound::StoredStable } else { ReadBound::Stored };
-        let mut reader = Reader::for_answers(Arc::clone(local), bound, Some(Arc::clone(ahead)));
+        let mut reader = Reader::with_read_ahead(Arc::clone(local), bound, Arc::clone(ahead));
         reader.set_rack(request.rack.as_deref().unwrap_or_default());
         Session {
             committed_only: request.committed_only,
@@ -85,11 +85,6 @@ impl Session {
     /// Whether there are no partitions.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
-    }
-
-    /// Gives up the reads that the last request has left unfinished, and frees their memory.
-    pub fn cancel_reads(&mut self) {
-        self.reader.cancel_reads();
     }
 
     /// Adds, changes and removes the partitions that a request names.

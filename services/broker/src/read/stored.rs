@@ -24,7 +24,7 @@ const IDLE: Duration = Duration::from_secs(120);
 /// In a session, a read from the disk goes on until a later request takes it. So the others need hardly wait for it.
 const SESSION_PATIENCE: Duration = Duration::from_millis(5);
 
-/// How often to look whether the reader is idle. If it is, its unfinished reads are given up.
+/// How often to look whether the reader is idle.
 const IDLE_CHECK: Duration = Duration::from_secs(5);
 
 /// What is remembered between the reads of one connection.
@@ -77,8 +77,6 @@ impl Fetcher {
         share.resize(size(sessions, redirected.len()));
 
         if !local.answers.has_room() {
-            // The session must not wait for memory that its own reads hold.
-            session.cancel_reads();
             let _ = tokio::time::timeout_at(until, local.answers.room()).await;
         }
         let max_bytes = request.max_bytes.min(local.config.limits.max_fetch_bytes);
@@ -114,12 +112,7 @@ impl Fetcher {
         let expire = async {
             loop {
                 tokio::time::sleep(IDLE_CHECK).await;
-                let mut state = self.state();
-                state.take_if(|state| state.used_at.elapsed() >= IDLE);
-                let idle = state.as_mut().filter(|state| state.used_at.elapsed() >= IDLE_CHECK);
-                if let Some(session) = idle.and_then(|state| state.session.as_mut()) {
-                    session.cancel_reads();
-                }
+                self.state().take_if(|state| state.used_at.elapsed() >= IDLE);
             }
         };
         tokio::join!(self.ahead.run(local), expire);

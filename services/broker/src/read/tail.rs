@@ -230,8 +230,8 @@ impl Tail {
             self.reader.unassign(&topic, index);
         }
         let records = match chunk.data {
-            v1::partition_data::Data::Records(set) => set.records,
-            v1::partition_data::Data::RecordBatches(_) => Vec::new(),
+            Some(v1::partition_data::Data::Records(set)) => set.records,
+            _ => Vec::new(),
         };
         self.left = self.left.saturating_sub(records.len() as u64);
         let high_watermark = chunk.ends.high_watermark.get();

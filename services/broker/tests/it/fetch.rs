@@ -644,3 +644,57 @@ async fn a_read_that_waits_for_the_disk_holds_up_no_other() {
     assert_eq!(values(&slow.await.unwrap()[0]), ["slow"]);
     assert_eq!(tail.message().await.unwrap().unwrap().partition, 0);
 }
+
+#[tokio::test]
+async fn a_stream_with_offsets_only_reads_no_records() {
+    let cluster = Cluster::start().await;
+    cluster.topic("t", 1, &[]).await;
+    fill(&cluster, "t", 0, &["a", "b"]).await;
+    cluster.storage.close_gate_for_reads("t-0");
+    let mut stream = Stream::open(&cluster).await;
+    stream.send(Command::Start(v1::FetchStreamStart { offsets_only: true, ..Default::default() })).await;
+    stream.credit(1, None).await;
+    stream.assign("t", 0, 0, 0).await;
+    let data = stream.data().await;
+    assert_eq!((data.next_offset, data.high_watermark, data.data), (2, 2, None));
+    cluster.storage.open_gate();
+}
+
+#[tokio::test]
+async fn reads_from_the_disk_share_one_budget_that_a_stream_without_credit_gives_back() {
+    let cluster = Cluster::start_with(|config| config.limits.disk_reads_bytes = 1).await;
+    for topic in ["slow", "quick"] {
+        cluster.topic(topic, 1, &[]).await;
+        fill(&cluster, topic, 0, &[topic]).await;
+    }
+    let metric = |name, labels| metric(cluster.broker.as_ref().unwrap(), name, labels) as usize;
+    let used = || metric("thalweg_broker_budget_bytes", &["disk_reads"]);
+    let fetch = |topic: &str| {
+        let (mut consumer, partitions) = (cluster.consumer(), vec![partition(topic, 0, 0)]);
+        async move {
+            consumer.fetch(v1::FetchRequest { partitions, ..Default::default() }).await.unwrap().into_inner()
+        }
+    };
+    assert_eq!(values(&fetch("quick").await.partitions[0]), ["quick"]);
+    cluster.storage.close_gate_for_reads("slow-0");
+    let mut stream = Stream::open(&cluster).await;
+    let routing = v1::Routing::LeaderOnly as i32;
+    stream.send(Command::Start(v1::FetchStreamStart { routing, ..Default::default() })).await;
+    stream.credit(1, None).await;
+    stream.assign("slow", 0, 0, 0).await;
+    while used() == 0 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let waiting = tokio::spawn(fetch("slow"));
+    while metric("thalweg_broker_throttled_total", &["disk_reads", "held_back"]) == 0 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(values(&fetch("quick").await.partitions[0]), ["quick"], "the page cache needs no room");
+    // This uses up the stream's credit.
+    stream.assign("quick", 0, 0, 1).await;
+    assert_eq!(values(&stream.data().await), ["quick"]);
+    cluster.storage.open_gate();
+    assert_eq!(values(&waiting.await.unwrap().partitions[0]), ["slow"]);
+    stream.credit(1 << 20, None).await;
+    assert_eq!(values(&stream.data().await), ["slow"]);
+}

@@ -230,3 +230,18 @@ pub fn produce_records(topic: &str, partition: Option<i32>, records: Vec<v1::Rec
         ..Default::default()
     }
 }
+
+/// The value of a broker's metric with these labels.
+pub fn metric(broker: &BrokerHandle, name: &str, labels: &[&str]) -> f64 {
+    let registry = thalweg_runtime::observe::Registry::new();
+    broker.observe(&registry);
+    let all = registry.gather();
+    let has = |wanted: &&str, sample: &thalweg_runtime::observe::Point| {
+        sample.labels.iter().any(|(_, label)| label == wanted)
+    };
+    let sample = all[name].1.iter().find(|sample| labels.iter().all(|label| has(label, sample))).unwrap();
+    match sample.value {
+        thalweg_runtime::observe::Value::Number(value) => value,
+        thalweg_runtime::observe::Value::Histogram(_) => panic!("{name} is a histogram"),
+    }
+}

@@ -69,6 +69,7 @@ impl Link {
             max_chunk_bytes: Some(config.max_chunk_bytes),
             routing: routing.into(),
             report_failures: is_forwarded,
+            offsets_only: false,
         };
         let credit = config.credit_bytes;
         let mut link = Link {

@@ -7,13 +7,18 @@ pub use batches::Batches;
 
 use crate::errors;
 use crate::replicas::Partition;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use thalweg_core::Offset;
 use thalweg_core::stored_read::Ends;
 use thalweg_log::ReadBound;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
+
+/// How long the result of a read from the disk waits for its reader.
+const KEPT_FOR_READER: Duration = Duration::from_secs(1);
 
 /// What to read from a partition.
 #[derive(Debug, Clone, Copy)]
@@ -36,23 +41,46 @@ pub struct ReadLimits {
 }
 
 /// Reads batches and checks their checksums. If they are in the page cache, this ends at once. Otherwise it waits
-/// for `turn`, and reads on another thread. The result of `turn` is kept until that read has ended.
+/// for a `turn`, and reads on another thread. The result of `turn` is kept as long as that read holds memory.
 ///
 /// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`. Damaged batches are also a `STORAGE_ERROR`, and are then
 /// repaired from another replica.
-pub async fn read(
+pub async fn read<F: Future<Output: Send + 'static>>(
     partition: &Arc<Partition>,
     wanted: Read,
-    turn: impl Future<Output: Send + 'static>,
+    turn: impl Fn() -> F,
 ) -> Result<Batches, ApiError> {
     let Read { bound, limits: ReadLimits { max_bytes, whole_first }, .. } = wanted;
     let read_cached = |at| partition.log().read_cached(at, max_bytes, bound, whole_first).ok_or(());
-    if let Ok(batches) = batches::collect(wanted, read_cached) {
-        return Ok(batches);
+    loop {
+        if let Ok(batches) = batches::collect(wanted, read_cached) {
+            return Ok(batches);
+        }
+        if let Some(result) = read_from_disk(Arc::clone(partition), wanted, turn().await).await {
+            return result;
+        }
     }
-    let (partition, turn) = (Arc::clone(partition), turn.await);
-    let done = blocking::run(move || (read_blocking(&partition, wanted), turn)).await;
-    done.map_err(|error| errors::internal("the records could not be read", error))?.0
+}
+
+/// `None` if this future was not polled in time, for example because a stream has no credit. The result is dropped
+/// then, so that a reader that stands still holds no memory.
+async fn read_from_disk(
+    partition: Arc<Partition>,
+    wanted: Read,
+    turn: impl Send + 'static,
+) -> Option<Result<Batches, ApiError>> {
+    let (sender, done) = oneshot::channel();
+    tokio::spawn(async move {
+        let _turn = turn;
+        let result = blocking::run(move || read_blocking(&partition, wanted)).await;
+        let result =
+            result.unwrap_or_else(|error| Err(errors::internal("the records could not be read", error)));
+        let (result, (not_taken, taken)) = (Arc::new(Mutex::new(Some(result))), oneshot::channel::<()>());
+        drop(sender.send((Arc::downgrade(&result), not_taken)));
+        let _ = tokio::time::timeout(KEPT_FOR_READER, taken).await;
+    });
+    let (result, _not_taken) = done.await.ok()?;
+    result.upgrade()?.lock().ok()?.take()
 }
 
 /// Like [`read`], for a thread that may wait for the disk.

@@ -154,18 +154,20 @@ class FetchStreamRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[FetchStreamStart, _Mapping]] = ..., assign: _Optional[_Union[FetchStreamAssign, _Mapping]] = ..., unassign: _Optional[_Union[FetchStreamUnassign, _Mapping]] = ..., credit: _Optional[_Union[FetchStreamCredit, _Mapping]] = ...) -> None: ...
 
 class FetchStreamStart(_message.Message):
-    __slots__ = ("format", "isolation_level", "max_chunk_bytes", "routing", "report_failures")
+    __slots__ = ("format", "isolation_level", "max_chunk_bytes", "routing", "report_failures", "offsets_only")
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     MAX_CHUNK_BYTES_FIELD_NUMBER: _ClassVar[int]
     ROUTING_FIELD_NUMBER: _ClassVar[int]
     REPORT_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_ONLY_FIELD_NUMBER: _ClassVar[int]
     format: RecordFormat
     isolation_level: _common_pb2.IsolationLevel
     max_chunk_bytes: int
     routing: _common_pb2.Routing
     report_failures: bool
-    def __init__(self, format: _Optional[_Union[RecordFormat, str]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_chunk_bytes: _Optional[int] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., report_failures: bool = ...) -> None: ...
+    offsets_only: bool
+    def __init__(self, format: _Optional[_Union[RecordFormat, str]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_chunk_bytes: _Optional[int] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., report_failures: bool = ..., offsets_only: bool = ...) -> None: ...
 
 class FetchStreamAssign(_message.Message):
     __slots__ = ("partitions", "rack")

@@ -9,8 +9,11 @@ use crate::group::check;
 use crate::group::cursor::{NO_OFFSET, UNRESOLVED};
 use crate::group::options::{Reset, millis};
 use crate::group::start_offsets::{self, LEADER_TIMEOUT, NamedPartition};
+use crate::group::watches::Watch;
 use crate::read::decode;
 use crate::read::fetch::MAX_PARTITIONS;
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use std::time::Duration;
 use thalweg_core::group::assignor::TopicIdPartition;
 use thalweg_core::{ErrorCode, Offset, PartitionId, Retriable};
@@ -25,6 +28,8 @@ const BYTES_A_RECORD: usize = 2048;
 const MIN_BYTES: usize = 64 << 10;
 /// How long to wait for offsets that are part of an open transaction, if other partitions can be read.
 const SHORT_OFFSETS_WAIT: Duration = Duration::from_millis(100);
+/// After this time, a fetch without a wait begins again if a watched partition has news.
+const SLOW_FETCH: Duration = Duration::from_millis(300);
 /// The pause between two heartbeats of a waiting poll if the first one brought no news.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(500);
 
@@ -35,15 +40,36 @@ impl Polling<'_> {
         let mut found = ReadResult { partitions, unresolved, charge: self.groups.answers.charge(0) };
         // If any record is enough, first read what is there. A busy member then needs no held heartbeat.
         let mut waits = wanted.min_bytes > 1;
+        // News reaches a watch a moment late. A poll that does not wait would miss it.
+        let may_watch = wanted.min_bytes == 1
+            && wanted.until > Instant::now()
+            && self.cursor.partitions.len() >= self.groups.config.limits.min_watched_partitions;
+        let owner = (self.group.clone(), self.member.clone(), self.cursor.isolation);
+        let mut watch = may_watch.then(|| self.groups.watches.find(&owner)).flatten();
+        // Only once, so that a partition that cannot be watched is fetched instead.
+        let mut to_watch = may_watch.then_some(owner);
         loop {
             self.resolve(wanted, &mut found).await?;
             let at_once =
                 !waits || self.has_changes() || wanted.min_bytes == 0 || Instant::now() >= wanted.until;
-            let request = self.fetch_request(wanted, at_once);
+            if let Some(owner) = to_watch.take_if(|_| !at_once) {
+                watch = self.groups.watches.find_or_begin(&self.groups.forwarder, self.caller, owner);
+                watch.as_deref().inspect(|watch| watch.add(self.to_fetch(Some(watch)).into_iter()));
+            }
+            let news = watch.as_deref().map(Watch::news);
+            let request = self.fetch_request(wanted, at_once, watch.as_deref());
             let fetched = match (request, at_once) {
-                (Some(request), true) => Some(self.fetch(request).await),
+                (Some(request), true) => tokio::select! {
+                    fetched = self.fetch(request) => Some(fetched),
+                    // The fetch may be waiting for a leader or a disk.
+                    Some(()) = tokio::time::sleep(SLOW_FETCH).then(|()| OptionFuture::from(news)) => continue,
+                },
                 (None, true) => None,
-                (request, false) => match self.wait(request, wanted).await? {
+                (request, false) => match self.wait(request, news, wanted).await? {
+                    Waited::News => {
+                        waits = false;
+                        continue;
+                    }
                     Waited::Fetched(fetched) => Some(fetched),
                     Waited::Changed(answer) => {
                         self.apply_answer(&answer)?;
@@ -120,28 +146,42 @@ impl Polling<'_> {
         Ok(())
     }
 
-    /// The request for the readable partitions. The first partition changes with each poll.
-    fn fetch_request(&self, wanted: &PollLimits, at_once: bool) -> Option<v1::FetchRequest> {
+    /// The partitions that can be read, without those that `watch` knows to have no records.
+    fn to_fetch(&self, watch: Option<&Watch>) -> Vec<(TopicIdPartition, v1::FetchPartition)> {
+        let all = self.cursor.partitions.iter().map(|(at, state)| (*at, state));
+        let readable =
+            all.filter(|(at, state)| state.next >= 0 && !state.is_revoking && !self.paused.contains(at));
+        let readable = match watch {
+            Some(watch) => watch.not_quiet(readable, |state| state.next),
+            None => readable.collect(),
+        };
+        let image = self.groups.engine.metadata.image();
+        let named = readable.into_iter().filter_map(|(at, state)| {
+            let wanted = v1::FetchPartition {
+                topic: image.topic_by_id(at.topic)?.name.to_string(),
+                partition: at.partition.get(),
+                offset: state.next,
+                last_leader_epoch: state.last_leader_epoch(),
+                topic_id: at.topic.0.to_vec().into(),
+                ..Default::default()
+            };
+            Some((at, wanted))
+        });
+        named.collect()
+    }
+
+    /// The request for the partitions that may have records. The first partition changes with each poll.
+    fn fetch_request(
+        &self,
+        wanted: &PollLimits,
+        at_once: bool,
+        watch: Option<&Watch>,
+    ) -> Option<v1::FetchRequest> {
         // A poll is never refused, because it keeps the member in its group.
         if self.caller.access.is_over_read_quota() {
             return None;
         }
-        let image = self.groups.engine.metadata.snapshot();
-        let readable =
-            self.cursor.partitions.iter().filter(|(_, state)| state.next >= 0 && !state.is_revoking);
-        let mut partitions: Vec<_> = readable
-            .filter(|(at, _)| !self.paused.contains(*at))
-            .filter_map(|(at, state)| {
-                Some(v1::FetchPartition {
-                    topic: image.topic_by_id(at.topic)?.name.to_string(),
-                    partition: at.partition.get(),
-                    offset: state.next,
-                    last_leader_epoch: state.last_leader_epoch(),
-                    topic_id: at.topic.0.to_vec().into(),
-                    ..Default::default()
-                })
-            })
-            .collect();
+        let mut partitions = Vec::from_iter(self.to_fetch(watch).into_iter().map(|(_, wanted)| wanted));
         if partitions.is_empty() {
             return None;
         }
@@ -170,7 +210,12 @@ impl Polling<'_> {
     }
 
     /// Waits for data, and sends heartbeats meanwhile.
-    async fn wait(&self, request: Option<v1::FetchRequest>, wanted: &PollLimits) -> Result<Waited, ApiError> {
+    async fn wait(
+        &self,
+        request: Option<v1::FetchRequest>,
+        news: Option<impl Future<Output = ()>>,
+        wanted: &PollLimits,
+    ) -> Result<Waited, ApiError> {
         let fetching = async {
             match request {
                 Some(request) => fetch(self.groups, self.caller, request).await,
@@ -186,6 +231,7 @@ impl Polling<'_> {
             () = self.groups.engine.shutdown.triggered() => Err(thalweg_partition::errors::shutting_down()),
             fetched = &mut fetching => Ok(Waited::Fetched(fetched)),
             changed = self.hold_heartbeats(wanted.until) => changed.map(Waited::Changed),
+            Some(()) = OptionFuture::from(news) => Ok(Waited::News),
             () = &mut end => Ok(Waited::TimeIsOver),
         }
     }
@@ -327,6 +373,8 @@ impl Polling<'_> {
 enum Waited {
     Fetched(Result<(v1::FetchResponse, Charge), ApiError>),
     Changed(v1::HeartbeatResponse),
+    /// A watched partition may have records.
+    News,
     TimeIsOver,
 }
 

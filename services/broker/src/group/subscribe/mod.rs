@@ -161,6 +161,7 @@ fn check(
     }
     let fetch = v1::FetchStreamStart {
         report_failures: false,
+        offsets_only: false,
         format: options.format,
         isolation_level: options.isolation,
         max_chunk_bytes: Some(chunk),

@@ -319,3 +319,64 @@ async fn a_poll_waits_for_min_bytes_and_then_returns_what_is_there() {
         assert_eq!(values(&member.poll_with(cluster, request).await.partitions).len(), 1);
     }
 }
+
+/// The bytes that a broker remembers between polls.
+fn watch_bytes(broker: &thalweg_broker::BrokerHandle) -> usize {
+    crate::harness::metric(broker, "thalweg_broker_budget_bytes", &["fetch_sessions"]) as usize
+}
+
+#[tokio::test]
+async fn a_member_with_many_partitions_gets_all_news_through_its_watch() {
+    let brokers = Brokers::start(2).await;
+    let groups = Groups::new(&brokers.controller, 1);
+    let _coordinator = groups.coordinator(1).await;
+    brokers.topic("t", &Vec::from_iter([&[0][..], &[1]].into_iter().cycle().take(200))).await;
+    let client = GroupServiceClient::new(brokers.members[&0].channel.clone());
+    let member =
+        client.clone().join(v1::JoinRequest { options: Some(options("m")) }).await.unwrap().into_inner();
+    let poll = |cursor: &bytes::Bytes, max_wait_ms: u32, seek: Vec<v1::PartitionPosition>| {
+        let (group_id, member_id, cursor) = ("g".into(), member.member_id.clone(), cursor.clone());
+        let request = v1::PollRequest {
+            group_id,
+            member_id,
+            cursor,
+            max_wait_ms: Some(max_wait_ms),
+            seek,
+            ..Default::default()
+        };
+        let mut client = client.clone();
+        async move { client.poll(request).await.unwrap().into_inner() }
+    };
+    let write = async |partition: i32, value: &str| {
+        brokers.produce(0, produce_batch("t", partition, batch(&[value]), v1::Acks::All)).await.unwrap();
+    };
+    let mut cursor = poll(&member.cursor, 0, vec![]).await.cursor;
+    assert_eq!(watch_bytes(brokers.handle(0)), 0, "a poll that does not wait needs no watch");
+    while watch_bytes(brokers.handle(0)) < 200 * 800 {
+        cursor = poll(&cursor, 200, vec![]).await.cursor;
+    }
+    // On this broker and on the other one: during a poll, and between two polls.
+    for partition in [6, 7] {
+        let waiting = tokio::spawn(poll(&cursor, 25_000, vec![]));
+        write(partition, "during").await;
+        let answer = waiting.await.unwrap();
+        assert_eq!(values(&answer.partitions), ["during"]);
+        cursor = poll(&answer.cursor, 50, vec![]).await.cursor;
+        write(partition, "between").await;
+        assert_eq!(values(&poll(&cursor, 0, vec![]).await.partitions), ["between"]);
+        let answer = poll(&cursor, 25_000, vec![]).await;
+        assert_eq!(values(&answer.partitions), ["between"]);
+        let before = std::mem::replace(&mut cursor, poll(&answer.cursor, 50, vec![]).await.cursor);
+        assert_eq!(values(&poll(&before, 25_000, vec![]).await.partitions), ["between"], "a repeated poll");
+    }
+    let seek = vec![v1::PartitionPosition { topic: "t".into(), partition: 7, offset: 1 }];
+    assert_eq!(values(&poll(&cursor, 25_000, seek).await.partitions), ["between"]);
+    futures_util::future::join_all((0..200).map(|partition| write(partition, "all"))).await;
+    let mut seen = 0;
+    while seen < 200 {
+        let answer = poll(&cursor, 25_000, vec![]).await;
+        assert!(!answer.partitions.is_empty());
+        (seen, cursor) = (seen + values(&answer.partitions).len(), answer.cursor);
+    }
+    assert_eq!(seen, 200);
+}
