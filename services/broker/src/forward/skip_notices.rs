@@ -23,9 +23,9 @@ pub struct SkipNotices {
 
 impl SkipNotices {
     /// Takes a message of a relay. Returns the message to send, with the stored notice of its partition.
-    /// Stores the notice and returns `None` if the message has neither records nor an error.
+    /// Stores the notice and returns `None` if the message is only a notice.
     pub fn pass(&mut self, mut data: v1::PartitionData) -> Option<v1::PartitionData> {
-        if data.data.is_some() || data.error.is_some() {
+        if data.data.is_some() || data.error.is_some() || data.skipped.is_none() {
             if !self.skipped.is_empty() {
                 data.skipped = self.skipped.remove(&(data.topic.clone(), data.partition));
             }

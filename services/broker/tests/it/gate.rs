@@ -83,6 +83,10 @@ impl LogFile for GatedFile {
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         match self.gate_for_reads() {
             Some(_) => Err(io::ErrorKind::WouldBlock.into()),
+            // All other partitions are in the page cache.
+            None if self.gate.as_ref().is_some_and(|gate| gate.reads.lock().unwrap().is_some()) => {
+                self.inner.read_exact_at(buf, offset)
+            }
             None => self.inner.read_cached_at(buf, offset),
         }
     }
