@@ -22,6 +22,10 @@ export interface Rates {
 export interface Figures {
   logBytes: number;
   offsets: number;
+  remoteBytes: number;
+  uploadLagBytes: number;
+  /** How long the oldest closed segment has waited for its upload. */
+  uploadLagMs: number;
   /** The number of partitions that these sums count. */
   partitions: number;
   /** Oldest first. Empty until the second report. */
@@ -61,6 +65,9 @@ function figuresOf(topic: string, at: number, brokers: BrokerUsage[], last: Repo
   return {
     logBytes: sum(brokers, (broker) => find(broker, topic)?.logBytes),
     offsets: sum(brokers, (broker) => find(broker, topic)?.offsets),
+    remoteBytes: sum(brokers, (broker) => find(broker, topic)?.remoteBytes),
+    uploadLagBytes: sum(brokers, (broker) => find(broker, topic)?.uploadLagBytes),
+    uploadLagMs: Math.max(0, ...brokers.map((broker) => Number(find(broker, topic)?.uploadLagMs ?? 0))),
     partitions: sum(brokers, (broker) => find(broker, topic)?.ledPartitions),
     rates,
   };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { after, test } from "node:test";
-import { audit, browser, button, link, open, sees, visit } from "./browser.js";
+import { audit, browser, button, link, open, sees, until, visit } from "./browser.js";
 
 after(() => browser.close());
 
@@ -182,4 +182,15 @@ test("a search finds what the page shows, marks aborted records, and its records
     await sees(page, "Sent 701 records to found.");
     const copied = stored("found").replaceAll('"topic":"found"', '"topic":"searched"');
     assert.deepEqual(sorted(copied), sorted(stored("searched", " --isolation read_committed")));
+  }));
+
+test("a topic shows its size in the object store, and its records from there", () =>
+  visit(open, "", async (page) => {
+    open.run("topic create tiered -c remote.storage.enable=true -c local.retention.ms=1 -c remote.max.lag.ms=1");
+    open.run("produce tiered", "an old record\n");
+    await until(() => JSON.parse(open.run("topic usage tiered -o json"))[0].log_bytes === 0);
+    await page.goto(`${open.url}/#/topics/tiered`);
+    await sees(page, "In the object store");
+    await sees(page, "Upload lag");
+    await sees(page, "an old record");
   }));

@@ -3770,6 +3770,601 @@ func (x *DeleteSetAsideResponse) GetDeleted() uint32 {
 	return 0
 }
 
+// Which topics of the object store to list.
+type ListStoredTopicsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only those of the cluster with this id. Default: those of all clusters.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The next_page_token of the previous page. Default: the first page.
+	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStoredTopicsRequest) Reset() {
+	*x = ListStoredTopicsRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStoredTopicsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStoredTopicsRequest) ProtoMessage() {}
+
+func (x *ListStoredTopicsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStoredTopicsRequest.ProtoReflect.Descriptor instead.
+func (*ListStoredTopicsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *ListStoredTopicsRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ListStoredTopicsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// Up to 1,000 topics of the object store.
+type ListStoredTopicsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topics, ordered by cluster id and topic id.
+	Topics []*StoredTopic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Set if there may be more topics.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListStoredTopicsResponse) Reset() {
+	*x = ListStoredTopicsResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListStoredTopicsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListStoredTopicsResponse) ProtoMessage() {}
+
+func (x *ListStoredTopicsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListStoredTopicsResponse.ProtoReflect.Descriptor instead.
+func (*ListStoredTopicsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *ListStoredTopicsResponse) GetTopics() []*StoredTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *ListStoredTopicsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// A topic in the object store.
+type StoredTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the cluster that has uploaded it.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Its id in that cluster.
+	TopicId string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Its name in that cluster. Empty if its description cannot be read.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of its partitions.
+	PartitionCount int32 `protobuf:"varint,4,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	// The size of its uploaded batches at the time of the description, in bytes.
+	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// When its description and the offsets of its groups last changed in the store, in milliseconds since the Unix epoch.
+	SavedAtMs int64 `protobuf:"varint,6,opt,name=saved_at_ms,json=savedAtMs,proto3" json:"saved_at_ms,omitempty"`
+	// The number of groups whose offsets are saved.
+	GroupCount uint32 `protobuf:"varint,7,opt,name=group_count,json=groupCount,proto3" json:"group_count,omitempty"`
+	// Why its description cannot be read.
+	Error         *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredTopic) Reset() {
+	*x = StoredTopic{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredTopic) ProtoMessage() {}
+
+func (x *StoredTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredTopic.ProtoReflect.Descriptor instead.
+func (*StoredTopic) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *StoredTopic) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *StoredTopic) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+func (x *StoredTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StoredTopic) GetPartitionCount() int32 {
+	if x != nil {
+		return x.PartitionCount
+	}
+	return 0
+}
+
+func (x *StoredTopic) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *StoredTopic) GetSavedAtMs() int64 {
+	if x != nil {
+		return x.SavedAtMs
+	}
+	return 0
+}
+
+func (x *StoredTopic) GetGroupCount() uint32 {
+	if x != nil {
+		return x.GroupCount
+	}
+	return 0
+}
+
+func (x *StoredTopic) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+// A topic of the object store to restore.
+type RestoreStoredTopicRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See StoredTopic.cluster_id.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// See StoredTopic.topic_id.
+	TopicId string `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// The name of the new topic. Default: its old name.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
+	ReplicationFactor *int32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *RestoreStoredTopicRequest) Reset() {
+	*x = RestoreStoredTopicRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreStoredTopicRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreStoredTopicRequest) ProtoMessage() {}
+
+func (x *RestoreStoredTopicRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreStoredTopicRequest.ProtoReflect.Descriptor instead.
+func (*RestoreStoredTopicRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *RestoreStoredTopicRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicRequest) GetTopicId() string {
+	if x != nil {
+		return x.TopicId
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicRequest) GetReplicationFactor() int32 {
+	if x != nil && x.ReplicationFactor != nil {
+		return *x.ReplicationFactor
+	}
+	return 0
+}
+
+// What was restored.
+type RestoreStoredTopicResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the new topic.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// One entry for each partition.
+	Partitions []*RestoredPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// One entry for each group that had offsets.
+	Groups []*RestoredGroup `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	// See StoredTopic.saved_at_ms.
+	SavedAtMs     int64 `protobuf:"varint,4,opt,name=saved_at_ms,json=savedAtMs,proto3" json:"saved_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreStoredTopicResponse) Reset() {
+	*x = RestoreStoredTopicResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreStoredTopicResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreStoredTopicResponse) ProtoMessage() {}
+
+func (x *RestoreStoredTopicResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreStoredTopicResponse.ProtoReflect.Descriptor instead.
+func (*RestoreStoredTopicResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *RestoreStoredTopicResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoreStoredTopicResponse) GetPartitions() []*RestoredPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicResponse) GetGroups() []*RestoredGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *RestoreStoredTopicResponse) GetSavedAtMs() int64 {
+	if x != nil {
+		return x.SavedAtMs
+	}
+	return 0
+}
+
+// The restored records of a partition.
+type RestoredPartition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The partition.
+	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first offset.
+	StartOffset int64 `protobuf:"varint,2,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// The offset after the last restored record. New records begin there.
+	EndOffset int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// The end that the partition had at saved_at_ms; -1 if it is not known. The records from end_offset to there were not
+	// in the store, and neither were any later ones.
+	KnownEndOffset int64 `protobuf:"varint,4,opt,name=known_end_offset,json=knownEndOffset,proto3" json:"known_end_offset,omitempty"`
+	// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
+	LastWrittenMs int64 `protobuf:"varint,5,opt,name=last_written_ms,json=lastWrittenMs,proto3" json:"last_written_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredPartition) Reset() {
+	*x = RestoredPartition{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredPartition) ProtoMessage() {}
+
+func (x *RestoredPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredPartition.ProtoReflect.Descriptor instead.
+func (*RestoredPartition) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *RestoredPartition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetKnownEndOffset() int64 {
+	if x != nil {
+		return x.KnownEndOffset
+	}
+	return 0
+}
+
+func (x *RestoredPartition) GetLastWrittenMs() int64 {
+	if x != nil {
+		return x.LastWrittenMs
+	}
+	return 0
+}
+
+// The restored offsets of a group.
+type RestoredGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group's id.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// In how many partitions the group was ahead of the restored records. It continues at their end.
+	PartitionsAhead uint32 `protobuf:"varint,2,opt,name=partitions_ahead,json=partitionsAhead,proto3" json:"partitions_ahead,omitempty"`
+	// Why its offsets were not restored, for example because it has members.
+	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredGroup) Reset() {
+	*x = RestoredGroup{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredGroup) ProtoMessage() {}
+
+func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredGroup.ProtoReflect.Descriptor instead.
+func (*RestoredGroup) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *RestoredGroup) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *RestoredGroup) GetPartitionsAhead() uint32 {
+	if x != nil {
+		return x.PartitionsAhead
+	}
+	return 0
+}
+
+func (x *RestoredGroup) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+// Claims this cluster's folder in the object store.
+type ClaimStoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimStoreRequest) Reset() {
+	*x = ClaimStoreRequest{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimStoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimStoreRequest) ProtoMessage() {}
+
+func (x *ClaimStoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimStoreRequest.ProtoReflect.Descriptor instead.
+func (*ClaimStoreRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
+// The folder is claimed.
+type ClaimStoreResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of other histories or clusters that had used it.
+	OtherUsers    uint32 `protobuf:"varint,1,opt,name=other_users,json=otherUsers,proto3" json:"other_users,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimStoreResponse) Reset() {
+	*x = ClaimStoreResponse{}
+	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimStoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimStoreResponse) ProtoMessage() {}
+
+func (x *ClaimStoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimStoreResponse.ProtoReflect.Descriptor instead.
+func (*ClaimStoreResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ClaimStoreResponse) GetOtherUsers() uint32 {
+	if x != nil {
+		return x.OtherUsers
+	}
+	return 0
+}
+
 var File_thalweg_v1_admin_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_admin_proto_rawDesc = "" +
@@ -4026,12 +4621,60 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\x15DeleteSetAsideRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"2\n" +
 	"\x16DeleteSetAsideResponse\x12\x18\n" +
-	"\adeleted\x18\x01 \x01(\rR\adeleted*\x7f\n" +
+	"\adeleted\x18\x01 \x01(\rR\adeleted\"W\n" +
+	"\x17ListStoredTopicsRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"s\n" +
+	"\x18ListStoredTopicsResponse\x12/\n" +
+	"\x06topics\x18\x01 \x03(\v2\x17.thalweg.v1.StoredTopicR\x06topics\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x84\x02\n" +
+	"\vStoredTopic\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12'\n" +
+	"\x0fpartition_count\x18\x04 \x01(\x05R\x0epartitionCount\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x1e\n" +
+	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
+	"\vgroup_count\x18\a \x01(\rR\n" +
+	"groupCount\x12'\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xb4\x01\n" +
+	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x122\n" +
+	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01B\x15\n" +
+	"\x13_replication_factor\"\xc2\x01\n" +
+	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x1d.thalweg.v1.RestoredPartitionR\n" +
+	"partitions\x121\n" +
+	"\x06groups\x18\x03 \x03(\v2\x19.thalweg.v1.RestoredGroupR\x06groups\x12\x1e\n" +
+	"\vsaved_at_ms\x18\x04 \x01(\x03R\tsavedAtMs\"\xc5\x01\n" +
+	"\x11RestoredPartition\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
+	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12(\n" +
+	"\x10known_end_offset\x18\x04 \x01(\x03R\x0eknownEndOffset\x12&\n" +
+	"\x0flast_written_ms\x18\x05 \x01(\x03R\rlastWrittenMs\"~\n" +
+	"\rRestoredGroup\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12)\n" +
+	"\x10partitions_ahead\x18\x02 \x01(\rR\x0fpartitionsAhead\x12'\n" +
+	"\x05error\x18\x03 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x13\n" +
+	"\x11ClaimStoreRequest\"5\n" +
+	"\x12ClaimStoreResponse\x12\x1f\n" +
+	"\vother_users\x18\x01 \x01(\rR\n" +
+	"otherUsers*\x7f\n" +
 	"\vProcessKind\x12\x1c\n" +
 	"\x18PROCESS_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17PROCESS_KIND_CONTROLLER\x10\x01\x12\x17\n" +
 	"\x13PROCESS_KIND_BROKER\x10\x02\x12\x1c\n" +
-	"\x18PROCESS_KIND_COORDINATOR\x10\x032\xcf\x0e\n" +
+	"\x18PROCESS_KIND_COORDINATOR\x10\x032\xe0\x10\n" +
 	"\fAdminService\x12Q\n" +
 	"\fCreateTopics\x12\x1f.thalweg.v1.CreateTopicsRequest\x1a .thalweg.v1.CreateTopicsResponse\x12Q\n" +
 	"\fDeleteTopics\x12\x1f.thalweg.v1.DeleteTopicsRequest\x1a .thalweg.v1.DeleteTopicsResponse\x12K\n" +
@@ -4053,6 +4696,10 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\fListSetAside\x12\x1f.thalweg.v1.ListSetAsideRequest\x1a .thalweg.v1.ListSetAsideResponse\x12Z\n" +
 	"\x0fRestoreSetAside\x12\".thalweg.v1.RestoreSetAsideRequest\x1a#.thalweg.v1.RestoreSetAsideResponse\x12W\n" +
 	"\x0eDeleteSetAside\x12!.thalweg.v1.DeleteSetAsideRequest\x1a\".thalweg.v1.DeleteSetAsideResponse\x12]\n" +
+	"\x10ListStoredTopics\x12#.thalweg.v1.ListStoredTopicsRequest\x1a$.thalweg.v1.ListStoredTopicsResponse\x12c\n" +
+	"\x12RestoreStoredTopic\x12%.thalweg.v1.RestoreStoredTopicRequest\x1a&.thalweg.v1.RestoreStoredTopicResponse\x12K\n" +
+	"\n" +
+	"ClaimStore\x12\x1d.thalweg.v1.ClaimStoreRequest\x1a\x1e.thalweg.v1.ClaimStoreResponse\x12]\n" +
 	"\x10DescribeFeatures\x12#.thalweg.v1.DescribeFeaturesRequest\x1a$.thalweg.v1.DescribeFeaturesResponse\x12Z\n" +
 	"\x0fUpgradeFeatures\x12\".thalweg.v1.UpgradeFeaturesRequest\x1a#.thalweg.v1.UpgradeFeaturesResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
@@ -4070,7 +4717,7 @@ func file_thalweg_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_thalweg_v1_admin_proto_goTypes = []any{
 	(ProcessKind)(0),                      // 0: thalweg.v1.ProcessKind
 	(*CreateTopicsRequest)(nil),           // 1: thalweg.v1.CreateTopicsRequest
@@ -4133,95 +4780,115 @@ var file_thalweg_v1_admin_proto_goTypes = []any{
 	(*RestoreSetAsideResult)(nil),         // 58: thalweg.v1.RestoreSetAsideResult
 	(*DeleteSetAsideRequest)(nil),         // 59: thalweg.v1.DeleteSetAsideRequest
 	(*DeleteSetAsideResponse)(nil),        // 60: thalweg.v1.DeleteSetAsideResponse
-	nil,                                   // 61: thalweg.v1.NewTopic.ConfigsEntry
-	nil,                                   // 62: thalweg.v1.Topic.ConfigsEntry
-	nil,                                   // 63: thalweg.v1.AlterConfigsRequest.SetEntry
-	nil,                                   // 64: thalweg.v1.AlterConfigsResponse.ConfigsEntry
-	(*Error)(nil),                         // 65: thalweg.v1.Error
-	(Routing)(0),                          // 66: thalweg.v1.Routing
+	(*ListStoredTopicsRequest)(nil),       // 61: thalweg.v1.ListStoredTopicsRequest
+	(*ListStoredTopicsResponse)(nil),      // 62: thalweg.v1.ListStoredTopicsResponse
+	(*StoredTopic)(nil),                   // 63: thalweg.v1.StoredTopic
+	(*RestoreStoredTopicRequest)(nil),     // 64: thalweg.v1.RestoreStoredTopicRequest
+	(*RestoreStoredTopicResponse)(nil),    // 65: thalweg.v1.RestoreStoredTopicResponse
+	(*RestoredPartition)(nil),             // 66: thalweg.v1.RestoredPartition
+	(*RestoredGroup)(nil),                 // 67: thalweg.v1.RestoredGroup
+	(*ClaimStoreRequest)(nil),             // 68: thalweg.v1.ClaimStoreRequest
+	(*ClaimStoreResponse)(nil),            // 69: thalweg.v1.ClaimStoreResponse
+	nil,                                   // 70: thalweg.v1.NewTopic.ConfigsEntry
+	nil,                                   // 71: thalweg.v1.Topic.ConfigsEntry
+	nil,                                   // 72: thalweg.v1.AlterConfigsRequest.SetEntry
+	nil,                                   // 73: thalweg.v1.AlterConfigsResponse.ConfigsEntry
+	(*Error)(nil),                         // 74: thalweg.v1.Error
+	(Routing)(0),                          // 75: thalweg.v1.Routing
 }
 var file_thalweg_v1_admin_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.CreateTopicsRequest.topics:type_name -> thalweg.v1.NewTopic
-	61, // 1: thalweg.v1.NewTopic.configs:type_name -> thalweg.v1.NewTopic.ConfigsEntry
+	70, // 1: thalweg.v1.NewTopic.configs:type_name -> thalweg.v1.NewTopic.ConfigsEntry
 	3,  // 2: thalweg.v1.NewTopic.assignments:type_name -> thalweg.v1.ReplicaAssignment
 	5,  // 3: thalweg.v1.CreateTopicsResponse.results:type_name -> thalweg.v1.CreateTopicResult
 	15, // 4: thalweg.v1.CreateTopicResult.topic:type_name -> thalweg.v1.Topic
-	65, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
+	74, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
 	8,  // 6: thalweg.v1.DeleteTopicsResponse.results:type_name -> thalweg.v1.DeleteTopicResult
-	65, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
+	74, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
 	11, // 8: thalweg.v1.ListTopicsResponse.topics:type_name -> thalweg.v1.TopicListing
 	14, // 9: thalweg.v1.DescribeTopicsResponse.results:type_name -> thalweg.v1.DescribeTopicResult
 	15, // 10: thalweg.v1.DescribeTopicResult.topic:type_name -> thalweg.v1.Topic
-	65, // 11: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
+	74, // 11: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
 	16, // 12: thalweg.v1.Topic.partitions:type_name -> thalweg.v1.Partition
-	62, // 13: thalweg.v1.Topic.configs:type_name -> thalweg.v1.Topic.ConfigsEntry
+	71, // 13: thalweg.v1.Topic.configs:type_name -> thalweg.v1.Topic.ConfigsEntry
 	3,  // 14: thalweg.v1.CreatePartitionsRequest.assignments:type_name -> thalweg.v1.ReplicaAssignment
 	15, // 15: thalweg.v1.CreatePartitionsResponse.topic:type_name -> thalweg.v1.Topic
 	21, // 16: thalweg.v1.DescribeConfigsResponse.configs:type_name -> thalweg.v1.ConfigEntry
-	63, // 17: thalweg.v1.AlterConfigsRequest.set:type_name -> thalweg.v1.AlterConfigsRequest.SetEntry
-	64, // 18: thalweg.v1.AlterConfigsResponse.configs:type_name -> thalweg.v1.AlterConfigsResponse.ConfigsEntry
+	72, // 17: thalweg.v1.AlterConfigsRequest.set:type_name -> thalweg.v1.AlterConfigsRequest.SetEntry
+	73, // 18: thalweg.v1.AlterConfigsResponse.configs:type_name -> thalweg.v1.AlterConfigsResponse.ConfigsEntry
 	25, // 19: thalweg.v1.DeleteRecordsRequest.partitions:type_name -> thalweg.v1.DeleteRecordsPartition
-	66, // 20: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
+	75, // 20: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
 	27, // 21: thalweg.v1.DeleteRecordsResponse.results:type_name -> thalweg.v1.DeleteRecordsResult
-	65, // 22: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
+	74, // 22: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
 	28, // 23: thalweg.v1.ElectLeadersRequest.partitions:type_name -> thalweg.v1.TopicPartition
 	28, // 24: thalweg.v1.ElectLeadersResponse.elected:type_name -> thalweg.v1.TopicPartition
 	32, // 25: thalweg.v1.ReassignPartitionsRequest.reassignments:type_name -> thalweg.v1.PartitionReassignment
 	34, // 26: thalweg.v1.ReassignPartitionsResponse.results:type_name -> thalweg.v1.ReassignResult
-	65, // 27: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
+	74, // 27: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
 	37, // 28: thalweg.v1.ListReassignmentsResponse.reassignments:type_name -> thalweg.v1.Reassignment
 	50, // 29: thalweg.v1.DescribeFeaturesResponse.processes:type_name -> thalweg.v1.FeatureSupport
 	0,  // 30: thalweg.v1.FeatureSupport.kind:type_name -> thalweg.v1.ProcessKind
 	55, // 31: thalweg.v1.ListSetAsideResponse.data:type_name -> thalweg.v1.SetAsideData
 	58, // 32: thalweg.v1.RestoreSetAsideResponse.results:type_name -> thalweg.v1.RestoreSetAsideResult
-	65, // 33: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
-	1,  // 34: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
-	6,  // 35: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
-	9,  // 36: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
-	12, // 37: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
-	17, // 38: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
-	19, // 39: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
-	22, // 40: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
-	24, // 41: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
-	29, // 42: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
-	31, // 43: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
-	35, // 44: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
-	38, // 45: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
-	40, // 46: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
-	42, // 47: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
-	44, // 48: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
-	46, // 49: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
-	53, // 50: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
-	56, // 51: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
-	59, // 52: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
-	48, // 53: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
-	51, // 54: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
-	4,  // 55: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
-	7,  // 56: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
-	10, // 57: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
-	13, // 58: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
-	18, // 59: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
-	20, // 60: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
-	23, // 61: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
-	26, // 62: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
-	30, // 63: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
-	33, // 64: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
-	36, // 65: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
-	39, // 66: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
-	41, // 67: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
-	43, // 68: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
-	45, // 69: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
-	47, // 70: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
-	54, // 71: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
-	57, // 72: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
-	60, // 73: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
-	49, // 74: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
-	52, // 75: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
-	55, // [55:76] is the sub-list for method output_type
-	34, // [34:55] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	74, // 33: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
+	63, // 34: thalweg.v1.ListStoredTopicsResponse.topics:type_name -> thalweg.v1.StoredTopic
+	74, // 35: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
+	66, // 36: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
+	67, // 37: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
+	74, // 38: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
+	1,  // 39: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
+	6,  // 40: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
+	9,  // 41: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
+	12, // 42: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
+	17, // 43: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
+	19, // 44: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
+	22, // 45: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
+	24, // 46: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
+	29, // 47: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
+	31, // 48: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
+	35, // 49: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
+	38, // 50: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
+	40, // 51: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
+	42, // 52: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
+	44, // 53: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
+	46, // 54: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
+	53, // 55: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
+	56, // 56: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
+	59, // 57: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
+	61, // 58: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
+	64, // 59: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
+	68, // 60: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
+	48, // 61: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
+	51, // 62: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
+	4,  // 63: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
+	7,  // 64: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
+	10, // 65: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
+	13, // 66: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
+	18, // 67: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
+	20, // 68: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
+	23, // 69: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
+	26, // 70: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
+	30, // 71: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
+	33, // 72: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
+	36, // 73: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
+	39, // 74: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
+	41, // 75: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
+	43, // 76: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
+	45, // 77: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
+	47, // 78: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
+	54, // 79: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
+	57, // 80: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
+	60, // 81: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
+	62, // 82: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
+	65, // 83: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
+	69, // 84: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
+	49, // 85: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
+	52, // 86: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
+	63, // [63:87] is the sub-list for method output_type
+	39, // [39:63] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_admin_proto_init() }
@@ -4232,13 +4899,14 @@ func file_thalweg_v1_admin_proto_init() {
 	file_thalweg_v1_common_proto_init()
 	file_thalweg_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_thalweg_v1_admin_proto_msgTypes[36].OneofWrappers = []any{}
+	file_thalweg_v1_admin_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_admin_proto_rawDesc), len(file_thalweg_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   64,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

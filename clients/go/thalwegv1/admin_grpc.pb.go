@@ -38,6 +38,9 @@ const (
 	AdminService_ListSetAside_FullMethodName          = "/thalweg.v1.AdminService/ListSetAside"
 	AdminService_RestoreSetAside_FullMethodName       = "/thalweg.v1.AdminService/RestoreSetAside"
 	AdminService_DeleteSetAside_FullMethodName        = "/thalweg.v1.AdminService/DeleteSetAside"
+	AdminService_ListStoredTopics_FullMethodName      = "/thalweg.v1.AdminService/ListStoredTopics"
+	AdminService_RestoreStoredTopic_FullMethodName    = "/thalweg.v1.AdminService/RestoreStoredTopic"
+	AdminService_ClaimStore_FullMethodName            = "/thalweg.v1.AdminService/ClaimStore"
 	AdminService_DescribeFeatures_FullMethodName      = "/thalweg.v1.AdminService/DescribeFeatures"
 	AdminService_UpgradeFeatures_FullMethodName       = "/thalweg.v1.AdminService/UpgradeFeatures"
 )
@@ -108,6 +111,17 @@ type AdminServiceClient interface {
 	// Deletes data that was set aside. Answers when the brokers have deleted it.
 	// Errors: NOT_FOUND.
 	DeleteSetAside(ctx context.Context, in *DeleteSetAsideRequest, opts ...grpc.CallOption) (*DeleteSetAsideResponse, error)
+	// Lists the topics that the brokers' object store holds, of all clusters that use it.
+	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+	ListStoredTopics(ctx context.Context, in *ListStoredTopicsRequest, opts ...grpc.CallOption) (*ListStoredTopicsResponse, error)
+	// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+	// are not copied. Answers when this broker knows the topic.
+	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+	RestoreStoredTopic(ctx context.Context, in *RestoreStoredTopicRequest, opts ...grpc.CallOption) (*RestoreStoredTopicResponse, error)
+	// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+	// beside a copy of the cluster, the brokers delete no object until this call.
+	// Errors: UNAVAILABLE.
+	ClaimStore(ctx context.Context, in *ClaimStoreRequest, opts ...grpc.CallOption) (*ClaimStoreResponse, error)
 	// Returns the feature level in force, and the levels that each process supports.
 	// Errors: UNAVAILABLE.
 	DescribeFeatures(ctx context.Context, in *DescribeFeaturesRequest, opts ...grpc.CallOption) (*DescribeFeaturesResponse, error)
@@ -315,6 +329,36 @@ func (c *adminServiceClient) DeleteSetAside(ctx context.Context, in *DeleteSetAs
 	return out, nil
 }
 
+func (c *adminServiceClient) ListStoredTopics(ctx context.Context, in *ListStoredTopicsRequest, opts ...grpc.CallOption) (*ListStoredTopicsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListStoredTopicsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListStoredTopics_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) RestoreStoredTopic(ctx context.Context, in *RestoreStoredTopicRequest, opts ...grpc.CallOption) (*RestoreStoredTopicResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreStoredTopicResponse)
+	err := c.cc.Invoke(ctx, AdminService_RestoreStoredTopic_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ClaimStore(ctx context.Context, in *ClaimStoreRequest, opts ...grpc.CallOption) (*ClaimStoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClaimStoreResponse)
+	err := c.cc.Invoke(ctx, AdminService_ClaimStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) DescribeFeatures(ctx context.Context, in *DescribeFeaturesRequest, opts ...grpc.CallOption) (*DescribeFeaturesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeFeaturesResponse)
@@ -401,6 +445,17 @@ type AdminServiceServer interface {
 	// Deletes data that was set aside. Answers when the brokers have deleted it.
 	// Errors: NOT_FOUND.
 	DeleteSetAside(context.Context, *DeleteSetAsideRequest) (*DeleteSetAsideResponse, error)
+	// Lists the topics that the brokers' object store holds, of all clusters that use it.
+	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+	ListStoredTopics(context.Context, *ListStoredTopicsRequest) (*ListStoredTopicsResponse, error)
+	// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+	// are not copied. Answers when this broker knows the topic.
+	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+	RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error)
+	// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+	// beside a copy of the cluster, the brokers delete no object until this call.
+	// Errors: UNAVAILABLE.
+	ClaimStore(context.Context, *ClaimStoreRequest) (*ClaimStoreResponse, error)
 	// Returns the feature level in force, and the levels that each process supports.
 	// Errors: UNAVAILABLE.
 	DescribeFeatures(context.Context, *DescribeFeaturesRequest) (*DescribeFeaturesResponse, error)
@@ -474,6 +529,15 @@ func (UnimplementedAdminServiceServer) RestoreSetAside(context.Context, *Restore
 }
 func (UnimplementedAdminServiceServer) DeleteSetAside(context.Context, *DeleteSetAsideRequest) (*DeleteSetAsideResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteSetAside not implemented")
+}
+func (UnimplementedAdminServiceServer) ListStoredTopics(context.Context, *ListStoredTopicsRequest) (*ListStoredTopicsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListStoredTopics not implemented")
+}
+func (UnimplementedAdminServiceServer) RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreStoredTopic not implemented")
+}
+func (UnimplementedAdminServiceServer) ClaimStore(context.Context, *ClaimStoreRequest) (*ClaimStoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClaimStore not implemented")
 }
 func (UnimplementedAdminServiceServer) DescribeFeatures(context.Context, *DescribeFeaturesRequest) (*DescribeFeaturesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeFeatures not implemented")
@@ -844,6 +908,60 @@ func _AdminService_DeleteSetAside_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ListStoredTopics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListStoredTopicsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListStoredTopics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListStoredTopics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListStoredTopics(ctx, req.(*ListStoredTopicsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_RestoreStoredTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreStoredTopicRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RestoreStoredTopic(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RestoreStoredTopic_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RestoreStoredTopic(ctx, req.(*RestoreStoredTopicRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ClaimStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimStoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ClaimStore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ClaimStore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ClaimStore(ctx, req.(*ClaimStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_DescribeFeatures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DescribeFeaturesRequest)
 	if err := dec(in); err != nil {
@@ -962,6 +1080,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteSetAside",
 			Handler:    _AdminService_DeleteSetAside_Handler,
+		},
+		{
+			MethodName: "ListStoredTopics",
+			Handler:    _AdminService_ListStoredTopics_Handler,
+		},
+		{
+			MethodName: "RestoreStoredTopic",
+			Handler:    _AdminService_RestoreStoredTopic_Handler,
+		},
+		{
+			MethodName: "ClaimStore",
+			Handler:    _AdminService_ClaimStore_Handler,
 		},
 		{
 			MethodName: "DescribeFeatures",

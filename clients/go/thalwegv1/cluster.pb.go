@@ -41,6 +41,8 @@ const (
 	ProblemKind_PROBLEM_KIND_WAITING_PARTITION ProblemKind = 6
 	// A transaction is open in partitions or groups, and no coordinator knows its outcome.
 	ProblemKind_PROBLEM_KIND_UNKNOWN_OUTCOME ProblemKind = 7
+	// The object store cannot be used, or another cluster has used this cluster's folder in it.
+	ProblemKind_PROBLEM_KIND_OBJECT_STORE ProblemKind = 8
 )
 
 // Enum value maps for ProblemKind.
@@ -54,6 +56,7 @@ var (
 		5: "PROBLEM_KIND_UNREACHABLE",
 		6: "PROBLEM_KIND_WAITING_PARTITION",
 		7: "PROBLEM_KIND_UNKNOWN_OUTCOME",
+		8: "PROBLEM_KIND_OBJECT_STORE",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":       0,
@@ -64,6 +67,7 @@ var (
 		"PROBLEM_KIND_UNREACHABLE":       5,
 		"PROBLEM_KIND_WAITING_PARTITION": 6,
 		"PROBLEM_KIND_UNKNOWN_OUTCOME":   7,
+		"PROBLEM_KIND_OBJECT_STORE":      8,
 	}
 )
 
@@ -1223,7 +1227,7 @@ type Usage struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The number of partitions that the broker leads.
 	LedPartitions uint32 `protobuf:"varint,2,opt,name=led_partitions,json=ledPartitions,proto3" json:"led_partitions,omitempty"`
-	// The size of these partitions, in bytes.
+	// The size of these partitions on the broker's disks, in bytes.
 	LogBytes uint64 `protobuf:"varint,3,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	// The number of their offsets. Markers, aborted records and records that compaction has removed count too.
 	Offsets uint64 `protobuf:"varint,4,opt,name=offsets,proto3" json:"offsets,omitempty"`
@@ -1234,7 +1238,13 @@ type Usage struct {
 	// Records that consumers have read.
 	RecordsOut uint64 `protobuf:"varint,7,opt,name=records_out,json=recordsOut,proto3" json:"records_out,omitempty"`
 	// Bytes that consumers have read.
-	BytesOut      uint64 `protobuf:"varint,8,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	BytesOut uint64 `protobuf:"varint,8,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
+	// The size of the led partitions in the object store, in bytes. Many records are also on the disks.
+	RemoteBytes uint64 `protobuf:"varint,9,opt,name=remote_bytes,json=remoteBytes,proto3" json:"remote_bytes,omitempty"`
+	// With remote.storage.enable: the bytes of the led partitions that are not uploaded yet.
+	UploadLagBytes uint64 `protobuf:"varint,10,opt,name=upload_lag_bytes,json=uploadLagBytes,proto3" json:"upload_lag_bytes,omitempty"`
+	// With remote.storage.enable: how long the oldest closed segment has waited for its upload, in milliseconds.
+	UploadLagMs   uint64 `protobuf:"varint,11,opt,name=upload_lag_ms,json=uploadLagMs,proto3" json:"upload_lag_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1321,6 +1331,27 @@ func (x *Usage) GetRecordsOut() uint64 {
 func (x *Usage) GetBytesOut() uint64 {
 	if x != nil {
 		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *Usage) GetRemoteBytes() uint64 {
+	if x != nil {
+		return x.RemoteBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetUploadLagBytes() uint64 {
+	if x != nil {
+		return x.UploadLagBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetUploadLagMs() uint64 {
+	if x != nil {
+		return x.UploadLagMs
 	}
 	return 0
 }
@@ -1646,7 +1677,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12)\n" +
 	"\x06topics\x18\x03 \x03(\v2\x11.thalweg.v1.UsageR\x06topics\x12'\n" +
 	"\x05total\x18\x04 \x01(\v2\x11.thalweg.v1.UsageR\x05total\x12:\n" +
-	"\x06broker\x18\x05 \x01(\v2\".thalweg.v1.DescribeBrokerResponseR\x06broker\"\xf3\x01\n" +
+	"\x06broker\x18\x05 \x01(\v2\".thalweg.v1.DescribeBrokerResponseR\x06broker\"\xe4\x02\n" +
 	"\x05Usage\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x0eled_partitions\x18\x02 \x01(\rR\rledPartitions\x12\x1b\n" +
@@ -1657,7 +1688,11 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\bbytes_in\x18\x06 \x01(\x04R\abytesIn\x12\x1f\n" +
 	"\vrecords_out\x18\a \x01(\x04R\n" +
 	"recordsOut\x12\x1b\n" +
-	"\tbytes_out\x18\b \x01(\x04R\bbytesOut\")\n" +
+	"\tbytes_out\x18\b \x01(\x04R\bbytesOut\x12!\n" +
+	"\fremote_bytes\x18\t \x01(\x04R\vremoteBytes\x12(\n" +
+	"\x10upload_lag_bytes\x18\n" +
+	" \x01(\x04R\x0euploadLagBytes\x12\"\n" +
+	"\rupload_lag_ms\x18\v \x01(\x04R\vuploadLagMs\")\n" +
 	"\x0fMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\xd9\x01\n" +
 	"\x10MetadataResponse\x12\x1d\n" +
@@ -1670,7 +1705,7 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x14WatchMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"Q\n" +
 	"\x15WatchMetadataResponse\x128\n" +
-	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\x89\x02\n" +
+	"\bmetadata\x18\x01 \x01(\v2\x1c.thalweg.v1.MetadataResponseR\bmetadata*\xa8\x02\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROBLEM_KIND_DAMAGED_DATA\x10\x01\x12\x1f\n" +
@@ -1679,7 +1714,8 @@ const file_thalweg_v1_cluster_proto_rawDesc = "" +
 	"\x18PROBLEM_KIND_WRONG_CLOCK\x10\x04\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNREACHABLE\x10\x05\x12\"\n" +
 	"\x1ePROBLEM_KIND_WAITING_PARTITION\x10\x06\x12 \n" +
-	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a2\xba\x03\n" +
+	"\x1cPROBLEM_KIND_UNKNOWN_OUTCOME\x10\a\x12\x1d\n" +
+	"\x19PROBLEM_KIND_OBJECT_STORE\x10\b2\xba\x03\n" +
 	"\x0eClusterService\x12Z\n" +
 	"\x0fDescribeCluster\x12\".thalweg.v1.DescribeClusterRequest\x1a#.thalweg.v1.DescribeClusterResponse\x12W\n" +
 	"\x0eDescribeBroker\x12!.thalweg.v1.DescribeBrokerRequest\x1a\".thalweg.v1.DescribeBrokerResponse\x12T\n" +

@@ -154,6 +154,10 @@ const (
 	// transactions and, with read_committed, behind aborted records. -1 if the reader has nothing to read. At most
 	// 100 partitions of a request may have this spec.
 	OffsetSpec_OFFSET_SPEC_NEXT_RECORD OffsetSpec = 5
+	// The first offset that the leader has on its disk. Earlier records are read from the object store.
+	OffsetSpec_OFFSET_SPEC_EARLIEST_LOCAL OffsetSpec = 6
+	// The offset after the last record in the object store. -1 if the store has no record of the partition.
+	OffsetSpec_OFFSET_SPEC_UPLOADED_END OffsetSpec = 7
 )
 
 // Enum value maps for OffsetSpec.
@@ -165,14 +169,18 @@ var (
 		3: "OFFSET_SPEC_TIMESTAMP",
 		4: "OFFSET_SPEC_MAX_TIMESTAMP",
 		5: "OFFSET_SPEC_NEXT_RECORD",
+		6: "OFFSET_SPEC_EARLIEST_LOCAL",
+		7: "OFFSET_SPEC_UPLOADED_END",
 	}
 	OffsetSpec_value = map[string]int32{
-		"OFFSET_SPEC_UNSPECIFIED":   0,
-		"OFFSET_SPEC_LATEST":        1,
-		"OFFSET_SPEC_EARLIEST":      2,
-		"OFFSET_SPEC_TIMESTAMP":     3,
-		"OFFSET_SPEC_MAX_TIMESTAMP": 4,
-		"OFFSET_SPEC_NEXT_RECORD":   5,
+		"OFFSET_SPEC_UNSPECIFIED":    0,
+		"OFFSET_SPEC_LATEST":         1,
+		"OFFSET_SPEC_EARLIEST":       2,
+		"OFFSET_SPEC_TIMESTAMP":      3,
+		"OFFSET_SPEC_MAX_TIMESTAMP":  4,
+		"OFFSET_SPEC_NEXT_RECORD":    5,
+		"OFFSET_SPEC_EARLIEST_LOCAL": 6,
+		"OFFSET_SPEC_UPLOADED_END":   7,
 	}
 )
 
@@ -2549,7 +2557,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x11TAIL_START_LATEST\x10\x01\x12\x17\n" +
 	"\x13TAIL_START_EARLIEST\x10\x02\x12\x15\n" +
 	"\x11TAIL_START_OFFSET\x10\x03\x12\x18\n" +
-	"\x14TAIL_START_TIMESTAMP\x10\x04*\xb2\x01\n" +
+	"\x14TAIL_START_TIMESTAMP\x10\x04*\xf0\x01\n" +
 	"\n" +
 	"OffsetSpec\x12\x1b\n" +
 	"\x17OFFSET_SPEC_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -2557,7 +2565,9 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x14OFFSET_SPEC_EARLIEST\x10\x02\x12\x19\n" +
 	"\x15OFFSET_SPEC_TIMESTAMP\x10\x03\x12\x1d\n" +
 	"\x19OFFSET_SPEC_MAX_TIMESTAMP\x10\x04\x12\x1b\n" +
-	"\x17OFFSET_SPEC_NEXT_RECORD\x10\x05*\x85\x01\n" +
+	"\x17OFFSET_SPEC_NEXT_RECORD\x10\x05\x12\x1e\n" +
+	"\x1aOFFSET_SPEC_EARLIEST_LOCAL\x10\x06\x12\x1c\n" +
+	"\x18OFFSET_SPEC_UPLOADED_END\x10\a*\x85\x01\n" +
 	"\rRecordOutcome\x12\x1e\n" +
 	"\x1aRECORD_OUTCOME_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18RECORD_OUTCOME_COMMITTED\x10\x01\x12\x1a\n" +

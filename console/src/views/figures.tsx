@@ -1,7 +1,7 @@
 /** Sizes and rates, and why some are not known. */
 import type { JSX } from "preact";
-import { bytes, compact, count } from "../format.js";
-import { Banner, None, Sum, Unknown } from "../ui/parts.js";
+import { bytes, compact, count, duration } from "../format.js";
+import { Banner, None, Stats, Sum, Unknown } from "../ui/parts.js";
 import type { Figures, Report } from "../usage.js";
 
 /** A warning if brokers have not reported their usage. */
@@ -18,7 +18,7 @@ export function Size({
   partitions,
 }: {
   figures?: Figures;
-  of: "offsets" | "logBytes";
+  of: "offsets" | "logBytes" | "remoteBytes" | "uploadLagBytes";
   partitions: number;
 }): JSX.Element {
   if (!figures) return <None>…</None>;
@@ -32,4 +32,18 @@ export function Rate({ figures, of }: { figures?: Figures; of: "recordsIn" | "re
   const rates = figures?.rates.at(-1);
   if (!rates) return <None>…</None>;
   return rates[of] === undefined ? <Unknown /> : <>{compact(rates[of])}/s</>;
+}
+
+/** What the object store has of a topic, and how far the uploads are behind. Nothing for other topics. */
+export function StoreStats({ figures, partitions }: { figures?: Figures; partitions: number }): JSX.Element | null {
+  if (!figures || figures.remoteBytes + figures.uploadLagBytes === 0) return null;
+  return (
+    <Stats
+      items={[
+        ["In the object store", <Size key="remote" figures={figures} of="remoteBytes" partitions={partitions} />],
+        ["Not uploaded", <Size key="lag" figures={figures} of="uploadLagBytes" partitions={partitions} />],
+        ["Upload lag", duration(figures.uploadLagMs)],
+      ]}
+    />
+  );
 }

@@ -11,7 +11,7 @@ import { href, type Params } from "../route.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
-import { Rate, Size, UsageGaps } from "./figures.js";
+import { Rate, Size, StoreStats, UsageGaps } from "./figures.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { RateCharts } from "./overview.js";
@@ -116,6 +116,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
                   ["Replicas", topic.replicationFactor],
                 ]}
               />
+              <StoreStats figures={figures} partitions={topic.partitions.length} />
               <Tabs label="Parts of the topic" tabs={tabs} />
               <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} />
             </>

@@ -198,6 +198,20 @@ pub struct PartitionChangeResult {
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<super::super::v1::Error>,
 }
+/// A change of what is known about the object store.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTierRequest {
+    /// The command, encoded as in the Raft log. Commands of other kinds are refused.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command: ::prost::bytes::Bytes,
+}
+/// The change is made.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeTierResponse {
+    /// A version of the metadata that holds the change.
+    #[prost(uint64, tag = "1")]
+    pub metadata_version: u64,
+}
 /// Partitions that their leader cannot serve. Each one succeeds or fails on its own.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HandOverPartitionsRequest {
@@ -1070,6 +1084,37 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes what the metadata knows about the records in the object store.
+        /// Errors: STALE_BROKER_EPOCH, FENCED_LEADER_EPOCH, INCOMPATIBLE_FEATURE_LEVEL.
+        pub async fn change_tier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeTierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeTierResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/ChangeTier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "ChangeTier",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// A single heartbeat: keeps a registration alive, or requests a shutdown. Any controller forwards it to the
         /// leader.
         pub async fn broker_heartbeat(
@@ -1443,6 +1488,15 @@ pub mod controller_service_server {
             tonic::Response<super::HandOverPartitionsResponse>,
             tonic::Status,
         >;
+        /// Changes what the metadata knows about the records in the object store.
+        /// Errors: STALE_BROKER_EPOCH, FENCED_LEADER_EPOCH, INCOMPATIBLE_FEATURE_LEVEL.
+        async fn change_tier(
+            &self,
+            request: tonic::Request<super::ChangeTierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeTierResponse>,
+            tonic::Status,
+        >;
         /// A single heartbeat: keeps a registration alive, or requests a shutdown. Any controller forwards it to the
         /// leader.
         async fn broker_heartbeat(
@@ -1801,6 +1855,51 @@ pub mod controller_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HandOverPartitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.ControllerService/ChangeTier" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeTierSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ChangeTierRequest>
+                    for ChangeTierSvc<T> {
+                        type Response = super::ChangeTierResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeTierRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::change_tier(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeTierSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4424,6 +4523,9 @@ pub struct ReadReplicaRequest {
     /// log.
     #[prost(uint32, tag = "6")]
     pub max_bytes: u32,
+    /// Whether to stop at the last stable offset, and to list the aborted transactions.
+    #[prost(bool, tag = "7")]
+    pub is_for_upload: bool,
 }
 /// The state of a replica's log, and records of it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4450,6 +4552,12 @@ pub struct ReadReplicaResponse {
     /// The next offset to read.
     #[prost(int64, tag = "7")]
     pub next_offset: i64,
+    /// With is_for_upload: the last stable offset of the replica.
+    #[prost(int64, tag = "8")]
+    pub last_stable_offset: i64,
+    /// With is_for_upload: the aborted transactions in the batches, encoded as in a bundle of the object store.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub aborted: ::prost::bytes::Bytes,
 }
 /// A message of a follower. Several fields may be set. They are processed in the order of their numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4594,7 +4702,7 @@ pub struct BatchTrace {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionEnd {
     /// The reason.
-    #[prost(oneof = "partition_end::Reason", tags = "1, 2, 3")]
+    #[prost(oneof = "partition_end::Reason", tags = "1, 2, 3, 4")]
     pub reason: ::core::option::Option<partition_end::Reason>,
 }
 /// Nested message and enum types in `PartitionEnd`.
@@ -4611,6 +4719,10 @@ pub mod partition_end {
         /// Any other reason: NOT_LEADER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC, STORAGE_ERROR.
         #[prost(message, tag = "3")]
         Error(super::super::super::v1::Error),
+        /// The object store has the records up to this offset. The follower must start its log there, or at a later end of
+        /// the store.
+        #[prost(int64, tag = "4")]
+        UploadedEnd(i64),
     }
 }
 /// The largest epoch in the leader's log that is not above the follower's last epoch, and its end (KIP-101,

@@ -4463,6 +4463,10 @@ pub enum OffsetSpec {
     /// transactions and, with read_committed, behind aborted records. -1 if the reader has nothing to read. At most
     /// 100 partitions of a request may have this spec.
     NextRecord = 5,
+    /// The first offset that the leader has on its disk. Earlier records are read from the object store.
+    EarliestLocal = 6,
+    /// The offset after the last record in the object store. -1 if the store has no record of the partition.
+    UploadedEnd = 7,
 }
 impl OffsetSpec {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4477,6 +4481,8 @@ impl OffsetSpec {
             Self::Timestamp => "OFFSET_SPEC_TIMESTAMP",
             Self::MaxTimestamp => "OFFSET_SPEC_MAX_TIMESTAMP",
             Self::NextRecord => "OFFSET_SPEC_NEXT_RECORD",
+            Self::EarliestLocal => "OFFSET_SPEC_EARLIEST_LOCAL",
+            Self::UploadedEnd => "OFFSET_SPEC_UPLOADED_END",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4488,6 +4494,8 @@ impl OffsetSpec {
             "OFFSET_SPEC_TIMESTAMP" => Some(Self::Timestamp),
             "OFFSET_SPEC_MAX_TIMESTAMP" => Some(Self::MaxTimestamp),
             "OFFSET_SPEC_NEXT_RECORD" => Some(Self::NextRecord),
+            "OFFSET_SPEC_EARLIEST_LOCAL" => Some(Self::EarliestLocal),
+            "OFFSET_SPEC_UPLOADED_END" => Some(Self::UploadedEnd),
             _ => None,
         }
     }
@@ -5916,6 +5924,129 @@ pub struct DeleteSetAsideResponse {
     #[prost(uint32, tag = "1")]
     pub deleted: u32,
 }
+/// Which topics of the object store to list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListStoredTopicsRequest {
+    /// Only those of the cluster with this id. Default: those of all clusters.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The next_page_token of the previous page. Default: the first page.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// Up to 1,000 topics of the object store.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListStoredTopicsResponse {
+    /// The topics, ordered by cluster id and topic id.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<StoredTopic>,
+    /// Set if there may be more topics.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// A topic in the object store.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredTopic {
+    /// The id of the cluster that has uploaded it.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// Its id in that cluster.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// Its name in that cluster. Empty if its description cannot be read.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of its partitions.
+    #[prost(int32, tag = "4")]
+    pub partition_count: i32,
+    /// The size of its uploaded batches at the time of the description, in bytes.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    /// When its description and the offsets of its groups last changed in the store, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "6")]
+    pub saved_at_ms: i64,
+    /// The number of groups whose offsets are saved.
+    #[prost(uint32, tag = "7")]
+    pub group_count: u32,
+    /// Why its description cannot be read.
+    #[prost(message, optional, tag = "8")]
+    pub error: ::core::option::Option<Error>,
+}
+/// A topic of the object store to restore.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreStoredTopicRequest {
+    /// See StoredTopic.cluster_id.
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// See StoredTopic.topic_id.
+    #[prost(string, tag = "2")]
+    pub topic_id: ::prost::alloc::string::String,
+    /// The name of the new topic. Default: its old name.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
+    #[prost(int32, optional, tag = "4")]
+    pub replication_factor: ::core::option::Option<i32>,
+}
+/// What was restored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreStoredTopicResponse {
+    /// The name of the new topic.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// One entry for each partition.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<RestoredPartition>,
+    /// One entry for each group that had offsets.
+    #[prost(message, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<RestoredGroup>,
+    /// See StoredTopic.saved_at_ms.
+    #[prost(int64, tag = "4")]
+    pub saved_at_ms: i64,
+}
+/// The restored records of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredPartition {
+    /// The partition.
+    #[prost(int32, tag = "1")]
+    pub partition: i32,
+    /// The first offset.
+    #[prost(int64, tag = "2")]
+    pub start_offset: i64,
+    /// The offset after the last restored record. New records begin there.
+    #[prost(int64, tag = "3")]
+    pub end_offset: i64,
+    /// The end that the partition had at saved_at_ms; -1 if it is not known. The records from end_offset to there were not
+    /// in the store, and neither were any later ones.
+    #[prost(int64, tag = "4")]
+    pub known_end_offset: i64,
+    /// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
+    #[prost(int64, tag = "5")]
+    pub last_written_ms: i64,
+}
+/// The restored offsets of a group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredGroup {
+    /// The group's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// In how many partitions the group was ahead of the restored records. It continues at their end.
+    #[prost(uint32, tag = "2")]
+    pub partitions_ahead: u32,
+    /// Why its offsets were not restored, for example because it has members.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+}
+/// Claims this cluster's folder in the object store.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimStoreRequest {}
+/// The folder is claimed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimStoreResponse {
+    /// The number of other histories or clusters that had used it.
+    #[prost(uint32, tag = "1")]
+    pub other_users: u32,
+}
 /// The kind of a process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6546,6 +6677,88 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("thalweg.v1.AdminService", "DeleteSetAside"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the topics that the brokers' object store holds, of all clusters that use it.
+        /// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+        pub async fn list_stored_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListStoredTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListStoredTopicsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ListStoredTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ListStoredTopics"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+        /// are not copied. Answers when this broker knows the topic.
+        /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+        pub async fn restore_stored_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreStoredTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreStoredTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/RestoreStoredTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.AdminService", "RestoreStoredTopic"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+        /// beside a copy of the cluster, the brokers delete no object until this call.
+        /// Errors: UNAVAILABLE.
+        pub async fn claim_store(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClaimStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimStoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.AdminService/ClaimStore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.AdminService", "ClaimStore"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the feature level in force, and the levels that each process supports.
         /// Errors: UNAVAILABLE.
         pub async fn describe_features(
@@ -6785,6 +6998,35 @@ pub mod admin_service_server {
             request: tonic::Request<super::DeleteSetAsideRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteSetAsideResponse>,
+            tonic::Status,
+        >;
+        /// Lists the topics that the brokers' object store holds, of all clusters that use it.
+        /// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+        async fn list_stored_topics(
+            &self,
+            request: tonic::Request<super::ListStoredTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListStoredTopicsResponse>,
+            tonic::Status,
+        >;
+        /// Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+        /// are not copied. Answers when this broker knows the topic.
+        /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+        async fn restore_stored_topic(
+            &self,
+            request: tonic::Request<super::RestoreStoredTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreStoredTopicResponse>,
+            tonic::Status,
+        >;
+        /// Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+        /// beside a copy of the cluster, the brokers delete no object until this call.
+        /// Errors: UNAVAILABLE.
+        async fn claim_store(
+            &self,
+            request: tonic::Request<super::ClaimStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimStoreResponse>,
             tonic::Status,
         >;
         /// Returns the feature level in force, and the levels that each process supports.
@@ -7746,6 +7988,143 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/thalweg.v1.AdminService/ListStoredTopics" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListStoredTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListStoredTopicsRequest>
+                    for ListStoredTopicsSvc<T> {
+                        type Response = super::ListStoredTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListStoredTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_stored_topics(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListStoredTopicsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.AdminService/RestoreStoredTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreStoredTopicSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::RestoreStoredTopicRequest>
+                    for RestoreStoredTopicSvc<T> {
+                        type Response = super::RestoreStoredTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreStoredTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::restore_stored_topic(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreStoredTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.AdminService/ClaimStore" => {
+                    #[allow(non_camel_case_types)]
+                    struct ClaimStoreSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ClaimStoreRequest>
+                    for ClaimStoreSvc<T> {
+                        type Response = super::ClaimStoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClaimStoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::claim_store(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ClaimStoreSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/thalweg.v1.AdminService/DescribeFeatures" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeFeaturesSvc<T: AdminService>(pub Arc<T>);
@@ -8157,7 +8536,7 @@ pub struct Usage {
     /// The number of partitions that the broker leads.
     #[prost(uint32, tag = "2")]
     pub led_partitions: u32,
-    /// The size of these partitions, in bytes.
+    /// The size of these partitions on the broker's disks, in bytes.
     #[prost(uint64, tag = "3")]
     pub log_bytes: u64,
     /// The number of their offsets. Markers, aborted records and records that compaction has removed count too.
@@ -8175,6 +8554,15 @@ pub struct Usage {
     /// Bytes that consumers have read.
     #[prost(uint64, tag = "8")]
     pub bytes_out: u64,
+    /// The size of the led partitions in the object store, in bytes. Many records are also on the disks.
+    #[prost(uint64, tag = "9")]
+    pub remote_bytes: u64,
+    /// With remote.storage.enable: the bytes of the led partitions that are not uploaded yet.
+    #[prost(uint64, tag = "10")]
+    pub upload_lag_bytes: u64,
+    /// With remote.storage.enable: how long the oldest closed segment has waited for its upload, in milliseconds.
+    #[prost(uint64, tag = "11")]
+    pub upload_lag_ms: u64,
 }
 /// The topics whose metadata is requested.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8238,6 +8626,8 @@ pub enum ProblemKind {
     WaitingPartition = 6,
     /// A transaction is open in partitions or groups, and no coordinator knows its outcome.
     UnknownOutcome = 7,
+    /// The object store cannot be used, or another cluster has used this cluster's folder in it.
+    ObjectStore = 8,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -8254,6 +8644,7 @@ impl ProblemKind {
             Self::Unreachable => "PROBLEM_KIND_UNREACHABLE",
             Self::WaitingPartition => "PROBLEM_KIND_WAITING_PARTITION",
             Self::UnknownOutcome => "PROBLEM_KIND_UNKNOWN_OUTCOME",
+            Self::ObjectStore => "PROBLEM_KIND_OBJECT_STORE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -8267,6 +8658,7 @@ impl ProblemKind {
             "PROBLEM_KIND_UNREACHABLE" => Some(Self::Unreachable),
             "PROBLEM_KIND_WAITING_PARTITION" => Some(Self::WaitingPartition),
             "PROBLEM_KIND_UNKNOWN_OUTCOME" => Some(Self::UnknownOutcome),
+            "PROBLEM_KIND_OBJECT_STORE" => Some(Self::ObjectStore),
             _ => None,
         }
     }

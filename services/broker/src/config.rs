@@ -12,6 +12,7 @@ pub use thalweg_partition::upkeep::{
 };
 use thalweg_runtime::config::HostPort;
 use thalweg_runtime::{ServerConfig, ServerTls};
+use thalweg_tier::StoreLocation;
 
 /// How many bytes of stored records are checked each second, unless another rate is configured.
 pub const DEFAULT_SCAN_RATE: u64 = 8 << 20;
@@ -69,6 +70,32 @@ pub struct BrokerConfig {
     pub kafka: Option<KafkaConfig>,
     /// The port for the web console and the HTTP API. Default: there is none.
     pub http: Option<HttpConfig>,
+    /// The object store for old records.
+    pub store: StoreConfig,
+}
+
+/// The object store for topics with `remote.storage.enable`. All brokers of a cluster need the same values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreConfig {
+    /// Where it is. Default: there is none.
+    pub location: Option<StoreLocation>,
+    /// Whether new topics use it, unless they are compacted or their settings say otherwise.
+    pub is_default: bool,
+    /// The memory for records that are read from it, in bytes.
+    pub cache_bytes: usize,
+    /// How often each partition looks for closed segments and expired records. All other work follows a multiple of it.
+    pub interval: Duration,
+}
+
+impl Default for StoreConfig {
+    fn default() -> StoreConfig {
+        StoreConfig {
+            location: None,
+            is_default: false,
+            cache_bytes: 256 << 20,
+            interval: Duration::from_secs(10),
+        }
+    }
 }
 
 /// A port for the web console and the HTTP API.
@@ -160,6 +187,7 @@ impl BrokerConfig {
             access: AccessConfig::default(),
             kafka: None,
             http: None,
+            store: StoreConfig::default(),
         }
     }
 
@@ -192,6 +220,12 @@ impl BrokerConfig {
         }
         if self.data_dirs.is_empty() {
             return wrong("data_dirs", "name at least one folder".to_owned());
+        }
+        if !(Duration::from_millis(10)..=Duration::from_secs(3600)).contains(&self.store.interval) {
+            return wrong("store.interval", "must be between 10 ms and one hour".to_owned());
+        }
+        if self.store.is_default && self.store.location.is_none() {
+            return wrong("store.is_default", "needs an object store".to_owned());
         }
         self.limits.validate()?;
         self.replication.validate()?;

@@ -7,6 +7,7 @@
 //!                                    ├─► produce, read ─► local ─► thalweg-partition (replicas, logs)
 //!                                    ├─► forward ─► peers (calls to other brokers)
 //!                                    └─► group, transaction ─► coordinator (calls to the coordinators)
+//!   store (backups and restores of topics) ─► group, forward, thalweg-tier (the object store)
 //!   controller (registration, heartbeats, ISR changes, reports) ─► the controllers
 //! ```
 //! `broker` starts and stops these modules. No module imports one that imports it: a test checks that.
@@ -31,6 +32,7 @@ mod peers;
 mod produce;
 mod read;
 mod search;
+mod store;
 mod stream;
 mod trace;
 mod transaction;
@@ -41,6 +43,7 @@ pub use broker::{
 };
 pub use config::{
     BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, HttpConfig, KafkaConfig,
-    ReplicationConfig,
+    ReplicationConfig, StoreConfig,
 };
 pub use thalweg_partition::replicas;
+pub use thalweg_tier::{ObjectStore, StoreLocation};

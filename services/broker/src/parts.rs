@@ -3,7 +3,7 @@
 use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
-use crate::controller::{ControllerLink, Reports};
+use crate::controller::{ControllerLink, Reports, tier_context};
 use crate::coordinator::{CoordinatorStreams, Coordinators};
 use crate::forward::Forwarder;
 use crate::group::Groups;
@@ -37,6 +37,8 @@ pub struct Parts {
     pub access: Arc<AccessControl>,
     /// The transactions.
     pub transactions: Arc<Transactions>,
+    /// The consumer groups.
+    pub groups: Arc<Groups>,
     /// The writes to partitions that this broker leads.
     pub writes: Arc<Writes>,
     /// What clients can ask for. The front ends get nothing else.
@@ -102,6 +104,7 @@ impl Parts {
         let local = Arc::new(Local {
             config: Arc::clone(&config),
             engine: Arc::clone(&engine),
+            tier: tier_context(&engine, &controller),
             controller,
             answers: Arc::clone(&answers),
             disk_reads: ByteBudget::new(config.limits.disk_reads_bytes),
@@ -152,8 +155,14 @@ impl Parts {
             member_streams: Default::default(),
             watches: Default::default(),
         });
-        let operations =
-            Operations::new(&local, &writes, &forwarder, &transactions, groups, Arc::clone(&access));
+        let operations = Operations::new(
+            &local,
+            &writes,
+            &forwarder,
+            &transactions,
+            Arc::clone(&groups),
+            Arc::clone(&access),
+        );
         Arc::new(Parts {
             operations: Arc::new(operations),
             half_received: ByteBudget::new(config.limits.half_received_bytes),
@@ -165,6 +174,7 @@ impl Parts {
             reports,
             access,
             transactions,
+            groups,
             writes,
             flushes,
             dialer,

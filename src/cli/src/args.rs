@@ -14,6 +14,7 @@ mod operator;
 mod profile;
 pub mod records;
 mod servers;
+mod store;
 mod tls;
 mod transaction_config;
 mod transactions;
@@ -30,6 +31,7 @@ pub use profile::{ProfileArgs, ProfileCommand};
 pub use servers::{
     BrokerArgs, ControllerArgs, CoordinatorArgs, DevArgs, SETTINGS_FILE, ServerArgs, WITH_SETTINGS_FILE,
 };
+pub use store::StoreCommand;
 pub use tls::{CertArgs, CertCommand, CertTarget, TlsMode};
 pub use transactions::{
     AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg,

@@ -66,11 +66,15 @@ pub enum Bug {
     SameProducerIds,
     /// A follower serves records above the high watermark.
     FollowerServesUncommitted,
+    /// Local segments are deleted before their upload is committed.
+    EarlyLocalDeletion,
+    /// After a restore of the controllers, a leader deletes the objects that they do not know.
+    SweepAfterRestore,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 26] = [
+    pub const ALL: [Bug; 28] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -97,6 +101,8 @@ impl Bug {
         Bug::NextMarkerDecides,
         Bug::SameProducerIds,
         Bug::FollowerServesUncommitted,
+        Bug::EarlyLocalDeletion,
+        Bug::SweepAfterRestore,
     ];
 
     /// The name of the bug.
@@ -128,6 +134,8 @@ impl Bug {
             Bug::NextMarkerDecides => "next-marker-decides",
             Bug::SameProducerIds => "same-producer-ids",
             Bug::FollowerServesUncommitted => "follower-serves-uncommitted",
+            Bug::EarlyLocalDeletion => "early-local-deletion",
+            Bug::SweepAfterRestore => "sweep-after-restore",
         }
     }
 

@@ -102,9 +102,11 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 fn spec(timestamp: i64, version: i16) -> Option<v1::OffsetSpec> {
     match (timestamp, version) {
         (0.., _) => Some(v1::OffsetSpec::Timestamp),
-        (EARLIEST, _) | (EARLIEST_LOCAL, 8..) => Some(v1::OffsetSpec::Earliest),
+        (EARLIEST, _) => Some(v1::OffsetSpec::Earliest),
+        (EARLIEST_LOCAL, 8..) => Some(v1::OffsetSpec::EarliestLocal),
         (MAX_TIMESTAMP, 7..) => Some(v1::OffsetSpec::MaxTimestamp),
-        (LATEST, _) | (LATEST_TIERED, 9..) | (EARLIEST_PENDING_UPLOAD, 11..) => Some(v1::OffsetSpec::Latest),
+        (LATEST, _) => Some(v1::OffsetSpec::Latest),
+        (LATEST_TIERED, 9..) | (EARLIEST_PENDING_UPLOAD, 11..) => Some(v1::OffsetSpec::UploadedEnd),
         _ => None,
     }
 }
@@ -176,21 +178,18 @@ fn offset(
     if current_epoch(wanted.current_leader_epoch).is_some_and(|epoch| epoch < found.leader_epoch) {
         return Err(codes::FENCED_LEADER_EPOCH);
     }
-    if found.offset < 0 || matches!(wanted.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) {
+    if found.offset < 0 {
         return Ok(ListOffsetsPartitionResponse::default());
     }
+    let offset = found.offset - i64::from(wanted.timestamp == LATEST_TIERED);
     // Clients order positions by their epochs first, so an old record must have its own.
-    let of_record = || call.operations.epoch_of_record(topic, partition, Offset(found.offset));
+    let of_record = || call.operations.epoch_of_record(topic, partition, Offset(offset));
     let leader_epoch = match wanted.timestamp {
         _ if version < 4 => -1,
         LATEST => found.leader_epoch,
         _ => of_record().map_or(found.leader_epoch, LeaderEpoch::get),
     };
-    Ok(message!(ListOffsetsPartitionResponse {
-        timestamp: found.timestamp_ms,
-        offset: found.offset,
-        leader_epoch
-    }))
+    Ok(message!(ListOffsetsPartitionResponse { timestamp: found.timestamp_ms, offset, leader_epoch }))
 }
 
 pub(crate) async fn for_leader_epoch(

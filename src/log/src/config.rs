@@ -33,6 +33,8 @@ pub struct LogConfig {
     /// `retention.bytes`: the oldest segments are deleted while the log is larger than this. `None`, the
     /// default: no limit.
     pub retention_bytes: Option<u64>,
+    /// With `remote.storage.enable`: the limits of the records on this disk. They replace the two above.
+    pub local_retention: Option<RetentionLimits>,
     /// Whether `cleanup.policy` contains `delete`, so that retention applies. Default true.
     pub cleanup_delete: bool,
     /// Whether `cleanup.policy` contains `compact`, so that offsets may have gaps. Default false.
@@ -70,6 +72,15 @@ pub struct LogConfig {
     pub max_reserve_bytes: u64,
 }
 
+/// When old segments may be deleted. `None` sets no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RetentionLimits {
+    /// The age in milliseconds.
+    pub millis: Option<i64>,
+    /// The size of the log.
+    pub bytes: Option<u64>,
+}
+
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 impl Default for LogConfig {
@@ -82,6 +93,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             retention_ms: Some(7 * DAY_MS),
             retention_bytes: None,
+            local_retention: None,
             cleanup_delete: true,
             cleanup_compact: false,
             min_cleanable_dirty_permille: 500,
@@ -102,6 +114,12 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// The limits of the whole partition.
+    pub fn total_retention(&self) -> RetentionLimits {
+        let limits = RetentionLimits { millis: self.retention_ms, bytes: self.retention_bytes };
+        if self.cleanup_delete { limits } else { RetentionLimits::default() }
+    }
+
     /// The largest size of a segment, in bytes.
     pub(crate) fn segment_limit(&self) -> u64 {
         self.segment_bytes.clamp(1, MAX_SEGMENT_BYTES)
@@ -120,9 +138,21 @@ impl From<&TopicConfig> for LogConfig {
     /// `preallocate` has no effect. Disk space is reserved in growing steps, which do not change the
     /// file's length.
     fn from(topic: &TopicConfig) -> Self {
+        let is_tiered = topic.remote_storage_enable;
+        let deletes = topic.cleanup_policy.delete;
+        let local_retention = RetentionLimits {
+            millis: topic.local_retention_ms.or_total(topic.retention_ms.filter(|_| deletes)),
+            bytes: topic.local_retention_bytes.or_total(topic.retention_bytes.filter(|_| deletes)),
+        };
         LogConfig {
+            local_retention: is_tiered.then_some(local_retention),
             segment_bytes: topic.segment_bytes,
-            segment_ms: topic.segment_ms,
+            // Only closed segments are uploaded.
+            segment_ms: if is_tiered {
+                topic.segment_ms.min(topic.remote_max_lag_ms)
+            } else {
+                topic.segment_ms
+            },
             segment_jitter_ms: topic.segment_jitter_ms,
             segment_index_bytes: topic.segment_index_bytes,
             index_interval_bytes: topic.index_interval_bytes,

@@ -44,14 +44,14 @@ pub use cleaner::{
     CleanJob, CleanStats, CleanStep, DEFAULT_DEDUPE_BUFFER_BYTES, MIN_DEDUPE_BUFFER_BYTES, Pace, Syncs,
 };
 pub use committer::{Committer, FlushListener};
-pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_BYTES};
+pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_BYTES, RetentionLimits};
 pub use disk_space::DiskSpaceState;
 pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use index::aborted::AbortedTransaction;
 pub use log::{
-    Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, ReadBound,
-    RecoveryReport, SegmentRepair, TailRead, TailReader,
+    Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, NextUpload,
+    ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
 };
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,

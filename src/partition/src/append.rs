@@ -271,7 +271,7 @@ impl Write {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,
             log_append_time: appended.log_append_time,
-            log_start: appended.log_start_offset,
+            log_start: partition.log_start(),
             duplicate: appended.duplicate,
             leader_epoch: role.leader_epoch,
             partition: Arc::clone(partition),

@@ -7,6 +7,7 @@
 //!   append ─► replicas (roles, high watermark, waiters) ◄─ replication
 //!                 │                                           │
 //!   upkeep ─► thalweg-log (segment files) ◄─ repair, recovery ┘
+//!                 └─► tier ─► thalweg-tier (object store)
 //! ```
 //! The engine uses no message of the public API, so that gRPC and other protocols can be served on top of it.
 //! A front end decodes a request, checks permissions, finds the partition ([`Engine::led_here`]), calls
@@ -25,6 +26,7 @@ pub mod recovery;
 pub mod repair;
 pub mod replicas;
 pub mod replication;
+pub mod tier;
 pub mod topic_settings;
 pub mod trace;
 pub mod transaction;

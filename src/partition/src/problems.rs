@@ -21,11 +21,13 @@ pub enum ProblemKind {
     WaitingPartition,
     /// A transaction is open, and no coordinator knows its outcome.
     UnknownOutcome,
+    /// The object store cannot be used, or another cluster has used this cluster's folder in it.
+    ObjectStore,
 }
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [ProblemKind; 7] = [
+    pub const ALL: [ProblemKind; 8] = [
         ProblemKind::DamagedData,
         ProblemKind::DataSetAside,
         ProblemKind::FullDisk,
@@ -33,6 +35,7 @@ impl ProblemKind {
         ProblemKind::Unreachable,
         ProblemKind::WaitingPartition,
         ProblemKind::UnknownOutcome,
+        ProblemKind::ObjectStore,
     ];
 
     /// The kind's name in metrics and in the broker's log.
@@ -45,6 +48,7 @@ impl ProblemKind {
             ProblemKind::Unreachable => "unreachable",
             ProblemKind::WaitingPartition => "waiting_partition",
             ProblemKind::UnknownOutcome => "unknown_outcome",
+            ProblemKind::ObjectStore => "object_store",
         }
     }
 }

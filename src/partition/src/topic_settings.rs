@@ -25,6 +25,28 @@ pub struct TopicSettings {
     pub write_caching: bool,
     /// Whether `cleanup.policy` contains `compact`. Then records without a key are refused.
     pub keys_required: bool,
+    /// What happens with the object store.
+    pub remote_storage: RemoteStorage,
+}
+
+/// What a topic does with the object store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RemoteStorage {
+    /// It uploads its closed segments.
+    Uploading,
+    /// `remote.log.copy.disable`: it uploads nothing for now.
+    Paused,
+    /// It uploads nothing. What the store has can be read until it expires.
+    Off,
+    /// It uploads nothing, and gives up what the store has.
+    Deleting,
+}
+
+impl RemoteStorage {
+    /// Whether `remote.storage.enable` is set.
+    pub fn is_enabled(self) -> bool {
+        matches!(self, RemoteStorage::Uploading | RemoteStorage::Paused)
+    }
 }
 
 impl From<&TopicConfig> for TopicSettings {
@@ -38,6 +60,12 @@ impl From<&TopicConfig> for TopicSettings {
             timestamp_after_max_ms: config.message_timestamp_after_max_ms,
             write_caching: config.write_caching,
             keys_required: config.cleanup_policy.compact,
+            remote_storage: match config.remote_storage_enable {
+                true if config.remote_log_copy_disable => RemoteStorage::Paused,
+                true => RemoteStorage::Uploading,
+                false if config.remote_log_delete_on_disable => RemoteStorage::Deleting,
+                false => RemoteStorage::Off,
+            },
         }
     }
 }

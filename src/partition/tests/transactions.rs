@@ -17,7 +17,7 @@ use thalweg_core::{
     ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
 };
 use thalweg_partition::append::{Acks, BatchToAppend, Progress, Write, append_batch};
-use thalweg_partition::read::{Batches, Read, ReadLimits, read_blocking};
+use thalweg_partition::read::{Batches, Read, ReadLimits, read};
 use thalweg_partition::replicas::{Partition, Role, Waiter};
 use thalweg_partition::storage::{SimStorage, Storage};
 use thalweg_partition::topic_settings::{TopicSettings, log_config};
@@ -57,6 +57,7 @@ impl Leader {
             isr: vec![ME],
             adding: Vec::new(),
             settings: TopicSettings::from(&topic),
+            tier: None,
         };
         let partition = Partition::new(name, TopicId([1; 16]), ME, log, role.clone(), Tracing::default());
         Leader { manager, partition, role }
@@ -101,7 +102,9 @@ impl Leader {
 
     fn read(&self, from: i64, bound: ReadBound) -> Option<Batches> {
         let limits = ReadLimits { max_bytes: 1, whole_first: true };
-        let read = read_blocking(&self.partition, Read { from: Offset(from), bound, limits }).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let read = read(&self.partition, Read { from: Offset(from), bound, limits }, || async {});
+        let read = runtime.block_on(read).unwrap();
         Some(read).filter(|read| read.next_offset > Offset(from))
     }
 }

@@ -100,18 +100,28 @@ pub struct EndState {
 impl EndState {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        encode_list(&mut out, &self.epochs, |entry, out| {
-            out.put_i32(entry.epoch.get());
-            out.put_i64(entry.start.get());
-        });
+        encode_epochs(&mut out, &self.epochs);
         out.put_slice(&self.producers);
         out
     }
 
     pub(crate) fn decode(mut bytes: Bytes) -> Option<EndState> {
-        let epochs = decode_list(&mut bytes, 12, |bytes| {
-            Some(EpochStart { epoch: LeaderEpoch(bytes.get_i32()), start: Offset(bytes.get_i64()) })
-        })?;
+        let epochs = decode_epochs(&mut bytes)?;
         Some(EndState { epochs, producers: bytes })
     }
+}
+
+/// Appends a list of leader epochs.
+pub fn encode_epochs(out: &mut Vec<u8>, epochs: &[EpochStart]) {
+    encode_list(out, epochs, |entry, out| {
+        out.put_i32(entry.epoch.get());
+        out.put_i64(entry.start.get());
+    });
+}
+
+/// Reads a list of leader epochs.
+pub fn decode_epochs(bytes: &mut Bytes) -> Option<Vec<EpochStart>> {
+    decode_list(bytes, 12, |bytes| {
+        Some(EpochStart { epoch: LeaderEpoch(bytes.get_i32()), start: Offset(bytes.get_i64()) })
+    })
 }

@@ -1,12 +1,15 @@
 //! The keys of objects.
 //!
 //! ```text
+//!   OWNER/histories/LEADERSHIP-RECOVERY
+//!   OWNER/TOPIC_ID/topic
 //!   OWNER/TOPIC_ID/PARTITION/BASE_OFFSET-LEADER_EPOCH-ATTEMPT.log and .bundle
 //!   OWNER/TOPIC_ID/PARTITION/NUMBER-LEADER_EPOCH-ATTEMPT.manifest and .PLACE.page
 //! ```
 
 use object_store::path::Path;
 use std::sync::Arc;
+use thalweg_core::metadata::tier::ManifestId;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The longest name of a folder, in bytes.
@@ -36,8 +39,46 @@ impl Folder {
         (*self.0).as_ref()
     }
 
-    fn key(&self, name: String) -> Path {
-        Path::clone(&self.0).join(name)
+    /// The key of a manifest.
+    pub fn manifest_key(&self, id: ManifestId) -> Path {
+        self.key(id.number, id.leader_epoch, id.attempt, "manifest")
+    }
+
+    /// The key of a page that was written with a manifest, at this place among its pages.
+    pub(crate) fn page_key(&self, id: ManifestId, place: u32) -> Path {
+        self.key(id.number, id.leader_epoch, id.attempt, &format!("{place}.page"))
+    }
+
+    pub(crate) fn prefix(&self) -> &Path {
+        &self.0
+    }
+
+    /// What a key names. `None` if no broker has written it in this folder.
+    pub(crate) fn object(&self, key: &Path) -> Option<Object> {
+        let (name, extension) = key.filename()?.split_once('.')?;
+        let [number, epoch, attempt] = name.split('-').collect::<Vec<_>>()[..] else { return None };
+        let (number, leader_epoch) = (number.parse::<u64>().ok()?, LeaderEpoch(epoch.parse().ok()?));
+        let attempt = u64::from_str_radix(attempt, 16).ok()?;
+        let manifest = ManifestId { number, leader_epoch, attempt };
+        let segment = || {
+            Some(SegmentId {
+                folder: self.clone(),
+                base: Offset(number.try_into().ok()?),
+                leader_epoch,
+                attempt,
+            })
+        };
+        let object = match extension {
+            "log" => Object::Log(segment()?),
+            "bundle" => Object::Bundle(segment()?),
+            "manifest" => Object::Manifest(manifest),
+            page => page.strip_suffix(".page")?.parse::<u32>().ok().map(|_| Object::Page(manifest))?,
+        };
+        (*key == self.key(number, leader_epoch, attempt, extension)).then_some(object)
+    }
+
+    fn key(&self, number: u64, leader_epoch: LeaderEpoch, attempt: u64, extension: &str) -> Path {
+        Path::clone(&self.0).join(format!("{number:020}-{leader_epoch}-{attempt:016x}.{extension}"))
     }
 }
 
@@ -66,36 +107,18 @@ impl SegmentId {
     }
 
     fn key(&self, extension: &str) -> Path {
-        let SegmentId { folder, base, leader_epoch, attempt } = self;
-        folder.key(format!("{:020}-{leader_epoch}-{attempt:016x}.{extension}", base.get()))
+        self.folder.key(self.base.get().unsigned_abs(), self.leader_epoch, self.attempt, extension)
     }
 }
 
-/// Names one manifest in its folder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct ManifestId {
-    /// One more than the number of the manifest before it. The first one is 1.
-    pub number: u64,
-    /// The epoch of the leader that has written it.
-    pub leader_epoch: LeaderEpoch,
-    /// A random number. Take a new one for each attempt.
-    pub attempt: u64,
-}
-
-impl ManifestId {
-    /// The key of the manifest.
-    pub fn key(self, folder: &Folder) -> Path {
-        folder.key(format!("{}.manifest", self.name()))
-    }
-
-    /// The key of a page that was written with the manifest, at this place among its pages.
-    pub(crate) fn page_key(self, folder: &Folder, place: u32) -> Path {
-        folder.key(format!("{}.{place}.page", self.name()))
-    }
-
-    fn name(self) -> String {
-        format!("{:020}-{}-{:016x}", self.number, self.leader_epoch, self.attempt)
-    }
+/// What an object in a partition's folder is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Object {
+    Log(SegmentId),
+    Bundle(SegmentId),
+    Manifest(ManifestId),
+    /// A page, with the manifest that has written it.
+    Page(ManifestId),
 }
 
 #[cfg(test)]
@@ -113,6 +136,8 @@ mod tests {
         };
         let key = "a%2F..%2Fb/01010101010101010101010101010101/7/00000000000000000042-3-00000000000000ff.log";
         assert_eq!(id.log_key().as_ref(), key);
+        assert_eq!(id.folder.object(&id.log_key()), Some(Object::Log(id.clone())));
+        assert_eq!(folder("b").unwrap().object(&id.log_key()), None);
         assert_eq!(Folder::parse(id.folder.as_str()), Some(id.folder));
         assert!(folder("..").unwrap().as_str().starts_with("%2E%2E/"));
         assert_eq!((folder(""), folder(&"x".repeat(MAX_FOLDER_LEN))), (None, None));

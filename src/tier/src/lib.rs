@@ -5,7 +5,7 @@
 //!             └─► the newest segments ─┬─► .log     the batches, byte for byte
 //!                                      └─► .bundle  index, aborted transactions, leader epochs, producers
 //! ```
-//! Objects never change, and no key is used twice. So the store needs no conditional writes, and a late write of a
+//! These objects never change, and no key is used twice. So the store needs no conditional writes, and a late write of a
 //! former leader replaces nothing. A [`Manifest`] counts only when its [`ManifestId`] is committed outside the store.
 //!
 //! Every byte is checked before it is used. A manifest or a page has its own checksum. It also has the checksum of each
@@ -15,21 +15,30 @@ mod bundle;
 mod cache;
 mod encoding;
 mod error;
+pub mod histories;
 mod keys;
+mod listing;
+mod location;
 mod manifest;
 mod object_writer;
 mod read;
 mod retention;
 mod segment;
+pub mod topics;
 mod upload;
 
-pub use bundle::EndState;
+pub use bundle::{EndState, decode_aborted, encode_aborted};
 pub use error::TierError;
-pub use keys::{Folder, ManifestId, SegmentId};
+pub use keys::{Folder, SegmentId};
+pub use listing::{Listing, delete};
+pub use location::{LocationError, StoreLocation, check};
 pub use manifest::{Manifest, PAGE_SEGMENTS};
+pub use object_store::ObjectStore;
+pub use object_store::path::Path as Key;
 pub use read::{Read, Tier, TierRead};
 pub use retention::Retention;
 pub use segment::Segment;
+pub use thalweg_core::metadata::tier::ManifestId;
 pub use upload::{CHUNK_BYTES, upload};
 
 /// Decodes any bytes as each structure that the store holds, for the fuzzer.
@@ -37,5 +46,6 @@ pub use upload::{CHUNK_BYTES, upload};
 pub fn decode_all(bytes: &bytes::Bytes) {
     let _ = (manifest::Root::decode(bytes.clone()), segment::decode_list(&mut bytes.clone()));
     let _ = (bundle::Index::decode(bytes.clone()), bundle::decode_aborted(bytes.clone()));
-    let _ = EndState::decode(bytes.clone());
+    let _ = (EndState::decode(bytes.clone()), topics::SavedTopic::decode(bytes.clone()));
+    let _ = str::from_utf8(bytes).map(|text| (text.parse::<StoreLocation>(), error::without_secrets(text)));
 }

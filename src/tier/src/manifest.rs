@@ -1,19 +1,21 @@
 //! [`Manifest`]: the list of a partition's segments in the store.
 //!
 //! ```text
-//!   manifest   | start offset | parent, as a list | pages { the manifest that wrote it, its place there } | later segments |
+//!   manifest   | start offset | leader epochs | pages { the manifest that wrote it, its place there } | later segments |
 //!   page       | segments |
 //! ```
 //! An append or a new start writes no page again, however long the list is. [`Manifest::replace`] does.
 
+use crate::bundle::{decode_epochs, encode_epochs};
 use crate::encoding::{decode_list, encode_list, get_checked, put_checked};
-use crate::{Folder, ManifestId, Segment, TierError, segment};
+use crate::{Folder, Segment, TierError, segment};
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use object_store::path::Path;
-use std::collections::HashSet;
+use thalweg_core::metadata::tier::{ManifestId, TierState};
 use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_log::leader_epoch::{EpochStart, LeaderEpochs};
 
 /// The number of segments in a page.
 pub const PAGE_SEGMENTS: usize = 1_000;
@@ -30,9 +32,9 @@ pub struct Manifest {
     folder: Folder,
     /// `None` if it was never stored.
     id: Option<ManifestId>,
-    /// The manifest from which this one was made. After a restore of the controllers, two can have the same number.
-    parent: Option<ManifestId>,
     start: Offset,
+    /// The leader epochs of the records.
+    epochs: LeaderEpochs,
     /// Each ends above `start`.
     segments: Vec<Segment>,
     /// The pages that hold the oldest segments, each with the end of its last one.
@@ -45,7 +47,7 @@ type PageId = (ManifestId, u32);
 /// The content of a manifest's own object.
 pub(crate) struct Root {
     start: Offset,
-    parent: Option<ManifestId>,
+    epochs: Vec<EpochStart>,
     pages: Vec<PageId>,
     segments: Vec<Segment>,
 }
@@ -53,26 +55,59 @@ pub(crate) struct Root {
 impl Root {
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Root> {
         let start = Offset(bytes.try_get_i64().ok()?);
-        let parent = decode_list(&mut bytes, ID_BYTES, |bytes| Some(decode_id(bytes)))?.pop();
+        let epochs = decode_epochs(&mut bytes)?;
         let pages = decode_list(&mut bytes, ID_BYTES + 4, |bytes| Some((decode_id(bytes), bytes.get_u32())))?;
-        Some(Root { start, parent, pages, segments: segment::decode_list(&mut bytes)? })
+        Some(Root { start, epochs, pages, segments: segment::decode_list(&mut bytes)? })
     }
 }
 
 impl Manifest {
     /// A manifest without segments. The first one must begin at `start`.
     pub fn new(folder: Folder, start: Offset) -> Manifest {
-        Manifest { folder, id: None, parent: None, start, segments: Vec::new(), pages: Vec::new() }
+        Manifest {
+            folder,
+            id: None,
+            start,
+            epochs: LeaderEpochs::default(),
+            segments: Vec::new(),
+            pages: Vec::new(),
+        }
     }
 
     /// A manifest in another folder with the same segments. They stay where they are, and never count as unused.
     pub fn adopted_by(&self, folder: Folder) -> Manifest {
-        Manifest { segments: self.segments.clone(), ..Manifest::new(folder, self.start) }
+        Manifest {
+            segments: self.segments.clone(),
+            epochs: self.epochs.clone(),
+            ..Manifest::new(folder, self.start)
+        }
     }
 
     /// Its id. `None` if it was never stored.
     pub fn id(&self) -> Option<ManifestId> {
         self.id
+    }
+
+    /// The folder of the partition.
+    pub fn folder(&self) -> &Folder {
+        &self.folder
+    }
+
+    /// The leader epochs of the records.
+    pub fn epochs(&self) -> &LeaderEpochs {
+        &self.epochs
+    }
+
+    /// Notes the leader epochs of the records from the end on. Call this before their segment is appended.
+    pub fn add_epochs(&mut self, epochs: impl IntoIterator<Item = EpochStart>) {
+        epochs.into_iter().for_each(|entry| _ = self.epochs.assign(entry.epoch, entry.start));
+    }
+
+    /// What the metadata says after this manifest is committed.
+    pub fn state(&self) -> TierState {
+        let last_epoch = self.epochs.epoch_at(Offset(self.end().get() - 1)).unwrap_or(LeaderEpoch::NONE);
+        let (start, end, bytes) = (self.start, self.end(), self.bytes());
+        TierState { start, end, manifest: self.id, bytes, last_epoch, is_outdated: false }
     }
 
     /// The first offset that may be read. It can be inside the first segment.
@@ -132,35 +167,37 @@ impl Manifest {
         self.start = self.start.max(start);
         self.segments.retain(|segment| segment.end > self.start);
         self.pages.retain(|(_, end)| *end > self.start);
+        self.epochs.truncate_from_start(self.start);
     }
 
-    /// Writes the manifest under the next number. `attempt` is a random number.
-    pub async fn store(
-        mut self,
-        store: &dyn ObjectStore,
-        leader_epoch: LeaderEpoch,
-        attempt: u64,
-    ) -> Result<Manifest, TierError> {
-        let id =
-            ManifestId { number: self.id.map_or(1, |id| id.number.saturating_add(1)), leader_epoch, attempt };
+    /// Drops the segments that have no record below `offset`.
+    pub fn keep_below(&mut self, offset: Offset) {
+        self.segments.retain(|segment| segment.id.base.max(self.start) < offset);
+        let end = self.end();
+        self.pages.retain(|(_, page_end)| *page_end <= end);
+        self.epochs.truncate_from_end(end);
+    }
+
+    /// Writes the manifest under a new id.
+    pub async fn store(mut self, store: &dyn ObjectStore, id: ManifestId) -> Result<Manifest, TierError> {
         let paged =
             self.pages.last().map_or(0, |(_, end)| self.segments.partition_point(|one| one.end <= *end));
         let (full, rest) = self.segments[paged..].as_chunks::<PAGE_SEGMENTS>();
         for (place, page) in (0..).zip(full) {
             let mut body = Vec::new();
             segment::encode_list(&mut body, page);
-            put_checked(store, &id.page_key(&self.folder, place), body).await?;
+            put_checked(store, &self.folder.page_key(id, place), body).await?;
             self.pages.push(((id, place), page[PAGE_SEGMENTS - 1].end));
         }
         let mut body = self.start.get().to_be_bytes().to_vec();
-        encode_list(&mut body, self.id.as_slice(), encode_id);
+        encode_epochs(&mut body, self.epochs.entries());
         encode_list(&mut body, &self.pages, |((writer, place), _), out| {
             encode_id(writer, out);
             out.put_u32(*place);
         });
         segment::encode_list(&mut body, rest);
-        put_checked(store, &id.key(&self.folder), body).await?;
-        Ok(Manifest { id: Some(id), parent: self.id, ..self })
+        put_checked(store, &self.folder.manifest_key(id), body).await?;
+        Ok(Manifest { id: Some(id), ..self })
     }
 
     /// Reads a manifest with all its pages.
@@ -169,12 +206,13 @@ impl Manifest {
         folder: Folder,
         id: ManifestId,
     ) -> Result<Manifest, TierError> {
-        let key = id.key(&folder);
-        let Root { start, parent, pages, segments: newest } = get_checked(store, &key, Root::decode).await?;
-        let mut manifest = Manifest { id: Some(id), parent, ..Manifest::new(folder.clone(), start) };
+        let key = folder.manifest_key(id);
+        let Root { start, epochs, pages, segments: newest } = get_checked(store, &key, Root::decode).await?;
+        let epochs = LeaderEpochs::from_entries(epochs);
+        let mut manifest = Manifest { id: Some(id), epochs, ..Manifest::new(folder.clone(), start) };
         let damaged = |_| TierError::Damaged(key.clone());
         let get_page = |(writer, place): PageId| {
-            let key = writer.page_key(&folder, place);
+            let key = folder.page_key(writer, place);
             async move {
                 let segments = get_checked(store, &key, |mut bytes| segment::decode_list(&mut bytes)).await?;
                 Ok::<_, TierError>(((writer, place), segments))
@@ -191,21 +229,15 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// The objects of this manifest that its successor does not need. Empty unless `successor` was stored directly after
-    /// it. Delete them only after the successor is committed, and readers have had the time to learn of it.
-    pub fn unused_after(&self, successor: &Manifest) -> Vec<Path> {
-        let Some(own) = self.id.filter(|id| successor.parent == Some(*id) && successor.folder == self.folder)
-        else {
-            return Vec::new();
-        };
-        let kept: HashSet<_> = successor.segments.iter().map(|segment| &segment.id).collect();
-        let ids = self.segments.iter().map(|segment| &segment.id);
-        let segments = ids.filter(|id| id.folder == self.folder && !kept.contains(id));
-        let kept: HashSet<_> = successor.pages.iter().map(|(page, _)| page).collect();
-        let pages = self.pages.iter().map(|(page, _)| page).filter(|page| !kept.contains(page));
-        let segments = segments.flat_map(|id| [id.log_key(), id.bundle_key()]);
-        let pages = pages.map(|(writer, place)| writer.page_key(&self.folder, *place));
-        segments.chain(pages).chain([own.key(&self.folder)]).collect()
+    /// The keys of the manifest's own object and of its pages.
+    pub(crate) fn own_keys(&self) -> impl Iterator<Item = Path> {
+        let pages = self.pages.iter().map(|((writer, place), _)| self.folder.page_key(*writer, *place));
+        pages.chain(self.id.map(|id| self.folder.manifest_key(id)))
+    }
+
+    /// Lets the next [`store`](Manifest::store) write all pages again.
+    pub fn forget_pages(&mut self) {
+        self.pages.clear();
     }
 }
 

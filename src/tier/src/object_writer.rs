@@ -2,6 +2,7 @@
 
 use crate::TierError;
 use crate::encoding::{Extent, MAX_BYTES};
+use crate::error::without_secrets;
 use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload};
@@ -77,6 +78,7 @@ impl<'a> ObjectWriter<'a> {
     /// Tries to remove the object. A request that has failed may still have created it.
     pub async fn discard(self) {
         if let Err(error) = self.store.delete(&self.key).await {
+            let error = TierError::of_store(&self.key, error);
             tracing::debug!(key = %self.key, %error, "could not remove an object of a failed upload");
         }
     }
@@ -88,6 +90,7 @@ impl Drop for ObjectWriter<'_> {
         let (Some(mut upload), Ok(runtime)) = (self.upload.take(), Handle::try_current()) else { return };
         runtime.spawn(async move {
             if let Err(error) = upload.abort().await {
+                let error = without_secrets(&error.to_string());
                 tracing::debug!(%error, "could not abort an incomplete upload");
             }
         });

@@ -22,6 +22,8 @@ const MAX_INFLATED_BYTES: usize = 256 << 20;
 pub struct Read {
     /// The first offset.
     pub from: Offset,
+    /// Batches that end after this offset are left out.
+    pub end: Offset,
     /// The most bytes of batches.
     pub max_bytes: usize,
     /// Whether the first batch is returned even if it is larger than `max_bytes`.
@@ -180,6 +182,8 @@ fn select(chunk: &Bytes, end: Offset, wanted: Read) -> Result<TierRead, BatchErr
         let header = batch?.header;
         if header.next_offset() <= wanted.from {
             skipped += header.size();
+        } else if header.next_offset() > wanted.end {
+            break;
         } else if len + header.size() <= wanted.max_bytes || (len == 0 && wanted.whole_first) {
             (len, next_offset, last_epoch) = (len + header.size(), header.next_offset(), header.leader_epoch);
         } else {
@@ -188,7 +192,7 @@ fn select(chunk: &Bytes, end: Offset, wanted: Read) -> Result<TierRead, BatchErr
     }
     let range = skipped..skipped + len;
     // A compacted log can lack the last offsets of a chunk.
-    let next_offset = if range.end == chunk.len() { end } else { next_offset };
+    let next_offset = if range.end == chunk.len() { end.min(wanted.end) } else { next_offset };
     // A slice keeps the whole chunk in memory, also after the cache has dropped it.
     let data = if len < chunk.len() / 2 { Bytes::copy_from_slice(&chunk[range]) } else { chunk.slice(range) };
     Ok(TierRead { data, next_offset, last_epoch, aborted: Vec::new() })

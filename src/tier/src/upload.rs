@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{Offset, Timestamp};
-use thalweg_log::{LogRead, ReadError};
+use thalweg_log::LogRead;
 
 /// How many bytes each read of an upload should ask for. With batches of the usual size, a chunk then has 4 MiB or more.
 pub const CHUNK_BYTES: usize = 5 << 20;
@@ -23,7 +23,7 @@ const LIST_ENTRIES: usize = 2048;
 /// be a local segment, because the segments of replicas can end at different offsets.
 ///
 /// Nothing reads the segment until a manifest has it. After an error, repeat the upload with another `id.attempt`.
-pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
+pub async fn upload<E: Into<TierError>, F: Future<Output = Result<LogRead, E>>>(
     store: &dyn ObjectStore,
     id: SegmentId,
     (end, state): (Offset, &EndState),
@@ -40,9 +40,7 @@ pub async fn upload<F: Future<Output = Result<LogRead, ReadError>>>(
         // The next list of aborted transactions in the order of the log's reads, and the chunks that share it.
         let (mut aborted, mut unlisted) = (BTreeMap::new(), Vec::new());
         while at < end {
-            let found = read(at).await;
-            let found =
-                found.map_err(|error| TierError::Log { code: error.code(), message: error.to_string() })?;
+            let found = read(at).await.map_err(Into::into)?;
             let checked = check(&found, at..end, at == id.base);
             let (len, next, max_timestamp) = checked.map_err(|reason| TierError::Source { at, reason })?;
             let batches = log.append(found.data.slice(..len)).await?.ok_or_else(|| too_large(at))?;

@@ -29,6 +29,7 @@ complete! {
     AlterConfigsResponse, DeleteRecordsResponse, ElectLeadersResponse, ReassignPartitionsResponse,
     ListReassignmentsResponse, DrainBrokerResponse, UnregisterBrokerResponse, UnregisterCoordinatorResponse,
     AddVoterResponse, RemoveVoterResponse, ListSetAsideResponse, RestoreSetAsideResponse, DeleteSetAsideResponse,
+    ListStoredTopicsResponse, RestoreStoredTopicResponse, ClaimStoreResponse,
     DescribeFeaturesResponse, UpgradeFeaturesResponse, DescribeBrokerResponse, ProduceResponse,
     InitProducerResponse, ListOffsetsResponse, JoinResponse, HeartbeatResponse, LeaveResponse,
     DeleteGroupsResponse, AddOffsetsResponse, EndTransactionResponse, AbortTransactionResponse,

@@ -68,7 +68,9 @@ macro_rules! on_the_cluster {
 
 on_the_cluster! {
     Operate, true: ElectLeadersRequest, DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest;
-    Alter, true: AddVoterRequest, RemoveVoterRequest;
+    // The object store can have the topics of all users, and those of other clusters.
+    Alter, true: AddVoterRequest, RemoveVoterRequest, RestoreStoredTopicRequest, ClaimStoreRequest;
+    Alter, false: ListStoredTopicsRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
         ListRolesRequest, ListQuotasRequest;

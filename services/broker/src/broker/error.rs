@@ -48,6 +48,9 @@ pub enum StartError {
     /// The data directories cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The object store is not set up correctly.
+    #[error("the object store cannot be used: {0}")]
+    ObjectStore(String),
     /// The controllers refused the broker's registration.
     #[error(transparent)]
     Register(#[from] RegisterError),
@@ -103,7 +106,10 @@ impl StartError {
     /// The error code that the API uses for this error.
     pub fn code(&self) -> ErrorCode {
         match self {
-            StartError::Config(_) | StartError::Bind(_) | StartError::Address(_) => ErrorCode::InvalidRequest,
+            StartError::Config(_)
+            | StartError::ObjectStore(_)
+            | StartError::Bind(_)
+            | StartError::Address(_) => ErrorCode::InvalidRequest,
             StartError::NoMetadata { .. } | StartError::OtherHistory => ErrorCode::ControllerNotAvailable,
             StartError::OtherCluster { .. } => ErrorCode::InconsistentClusterId,
             StartError::AccessControlRequired(_) => ErrorCode::PolicyViolation,

@@ -10,6 +10,7 @@ use thalweg_partition::CommitMode;
 use thalweg_partition::storage::{OsStorage, Storage};
 use thalweg_runtime::tls::PortTls;
 use thalweg_runtime::{Dialer, Incoming, ServerTls, SystemClock, bind};
+use thalweg_tier::{ObjectStore, StoreLocation};
 
 use super::StartError;
 
@@ -20,6 +21,8 @@ pub struct BrokerSeams {
     pub clock: Arc<dyn Clock>,
     /// The disks.
     pub storage: Arc<dyn Storage>,
+    /// The object store, if there is one. [`StoreConfig::location`](crate::StoreConfig::location) is ignored.
+    pub objects: Option<Arc<dyn ObjectStore>>,
     /// Opens connections to controllers and other brokers.
     pub dialer: Dialer,
     /// The port for clients. [`BrokerConfig::listen`] is ignored.
@@ -81,9 +84,11 @@ impl BrokerSeams {
         let http_port = |http: &HttpConfig| {
             Port::listen_or(http.listen, http.or_free_port, nodelay, tls.map(ServerTls::web_port))
         };
+        let objects = config.store.location.as_ref().map(StoreLocation::open).transpose();
         Ok(BrokerSeams {
             clock,
             storage,
+            objects: objects.map_err(|error| StartError::ObjectStore(error.to_string()))?,
             dialer: Dialer::tcp().with_tls(tls.map(ServerTls::client)),
             public: Port::listen(config.listen, nodelay, public_tls.clone())?,
             internal: Port::listen(config.internal_listen, nodelay, tls.map(ServerTls::internal_port))?,

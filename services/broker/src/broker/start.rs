@@ -5,7 +5,7 @@ use super::stop::ControlledShutdown;
 use super::{BrokerHandle, StartError};
 use crate::access::AccessMode;
 use crate::config::BrokerConfig;
-use crate::config::KafkaConfig;
+use crate::config::{KafkaConfig, StoreConfig};
 use crate::controller::{
     BrokerIdentity, ControllerLink, HealthSources, Heartbeats, OnDuplicateId, Reporter, hand_over, isr,
     register, report_outdated_metadata,
@@ -16,6 +16,7 @@ use crate::health::unreachable_brokers;
 use crate::health::warnings;
 use crate::kafka::KafkaPort;
 use crate::parts::Parts;
+use crate::store;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use thalweg_client::controllers::MetadataStore;
@@ -28,6 +29,7 @@ use thalweg_partition::repair;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::replication::follower::{FollowerConfig, FollowerContext, follow_leaders};
 use thalweg_partition::storage::Storage;
+use thalweg_partition::tier::{self, RemoteStore};
 use thalweg_partition::upkeep::{self, Cleaner, OwnRegistration, full_disks};
 use thalweg_partition::{CommitMode, LogManager, LogManagerConfig};
 use thalweg_runtime::{Dialer, GrpcServer, Shutdown, Supervisor, blocking};
@@ -55,7 +57,7 @@ async fn start_with(
 ) -> Result<BrokerHandle, StartError> {
     let shutdown = supervisor.shutdown().clone();
     let deadline = Instant::now() + config.intervals.start;
-    let BrokerSeams { clock, storage, dialer, public, internal, kafka, http, commit_mode } = seams;
+    let BrokerSeams { clock, storage, objects, dialer, public, internal, kafka, http, commit_mode } = seams;
     let clock = Arc::new(ClusterClock::new(clock));
 
     let link = Arc::new(ControllerLink::new(&config, dialer.clone())?);
@@ -78,14 +80,34 @@ async fn start_with(
         return Err(StartError::AccessControlRequired(stricter));
     }
 
+    let StoreConfig { cache_bytes, interval, .. } = config.store;
+    let store = objects.map(|objects| RemoteStore::new(objects, cluster_id.clone(), cache_bytes, interval));
+    if let Some(store) = &store {
+        tokio::select! {
+            checked = store::check_at_start(store, config.node_id, &image) => checked.map_err(StartError::ObjectStore)?,
+            () = shutdown.triggered() => return Err(StartError::Stopped),
+        }
+    }
+
     let (logs, known) = tokio::select! {
         opened = open_logs(&config, &clock, storage, cluster_id.clone(), commit_mode, image) => opened?,
         // A recovery can take long. It continues in the background after the stop, and the next start repeats
         // it.
         () = shutdown.triggered() => return Err(StartError::Stopped),
     };
-    let opened =
-        Opened { cluster_id, dialer, public, internal, kafka, http, link, metadata, commit_mode, known };
+    let opened = Opened {
+        cluster_id,
+        dialer,
+        public,
+        internal,
+        kafka,
+        http,
+        link,
+        metadata,
+        commit_mode,
+        known,
+        store,
+    };
     let link = Arc::clone(&opened.link);
     let joined =
         join_cluster(config, clock, Arc::clone(&logs), opened, supervisor, controlled_shutdown).await;
@@ -109,6 +131,7 @@ struct Opened {
     metadata: Arc<MetadataStore>,
     commit_mode: CommitMode,
     known: PreviousMetadata,
+    store: Option<Arc<RemoteStore>>,
 }
 
 async fn join_cluster(
@@ -121,14 +144,25 @@ async fn join_cluster(
 ) -> Result<BrokerHandle, StartError> {
     // The time starts here, because there is no limit on how long a recovery takes.
     let deadline = Instant::now() + config.intervals.start;
-    let Opened { cluster_id, dialer, public, internal, kafka, http, link, metadata, commit_mode, known } =
-        opened;
+    let Opened {
+        cluster_id,
+        dialer,
+        public,
+        internal,
+        kafka,
+        http,
+        link,
+        metadata,
+        commit_mode,
+        known,
+        store,
+    } = opened;
     let shutdown = supervisor.shutdown().clone();
     if let Some(before) = metadata.snapshot().broker(config.node_id).map(|before| before.epoch) {
         let checked = Arc::clone(&logs);
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
-    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)));
+    let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_store(store));
     let kafka =
         if kafka.is_empty() || has_level_for_kafka(&metadata.snapshot()) { kafka } else { Vec::new() };
     let kafka_listen = kafka.first().map(|port| port.address);
@@ -309,6 +343,11 @@ fn spawn_tasks(
     }
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
+    if parts.engine.replicas.store().is_some() {
+        supervisor.spawn_critical("uploads", tier::run(Arc::clone(&parts.local.tier)));
+    }
+    supervisor
+        .spawn_critical("object-store", store::watch(Arc::clone(&parts.groups), parts.config.store.interval));
     supervisor.spawn_critical("hand-over", hand_over::run(Arc::clone(&parts.reports)));
     supervisor.spawn_critical(
         "open-transactions",

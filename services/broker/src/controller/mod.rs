@@ -15,9 +15,11 @@ mod parts;
 mod registration;
 mod report;
 mod saved_access;
+mod tier;
 
 pub use heartbeat::{BrokerStatus, HealthSources, HeartbeatHandle, Heartbeats};
 pub use link::ControllerLink;
 pub use parts::Reports;
 pub use registration::{BrokerIdentity, OnDuplicateId, RegisterError, register};
 pub use report::{Reporter, report_outdated_metadata};
+pub use tier::tier_context;

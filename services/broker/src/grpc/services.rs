@@ -93,6 +93,9 @@ service!(impl AdminService {
         list_set_aside(v1::ListSetAsideRequest) -> v1::ListSetAsideResponse;
         restore_set_aside(v1::RestoreSetAsideRequest) -> v1::RestoreSetAsideResponse;
         delete_set_aside(v1::DeleteSetAsideRequest) -> v1::DeleteSetAsideResponse;
+        list_stored_topics(v1::ListStoredTopicsRequest) -> v1::ListStoredTopicsResponse;
+        restore_stored_topic(v1::RestoreStoredTopicRequest) -> v1::RestoreStoredTopicResponse;
+        claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
         describe_features(v1::DescribeFeaturesRequest) -> v1::DescribeFeaturesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
     }

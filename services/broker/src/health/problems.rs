@@ -35,6 +35,7 @@ fn kind(kind: ProblemKind) -> v1::ProblemKind {
         ProblemKind::Unreachable => v1::ProblemKind::Unreachable,
         ProblemKind::WaitingPartition => v1::ProblemKind::WaitingPartition,
         ProblemKind::UnknownOutcome => v1::ProblemKind::UnknownOutcome,
+        ProblemKind::ObjectStore => v1::ProblemKind::ObjectStore,
     }
 }
 

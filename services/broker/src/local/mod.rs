@@ -13,6 +13,7 @@ use session_memory::SessionMemory;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_partition::tier::TierContext;
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
 use thalweg_runtime::tls::Expiry;
@@ -32,6 +33,8 @@ pub struct Local {
     pub engine: Arc<Engine>,
     /// The link to the controllers.
     pub controller: Arc<ControllerLink>,
+    /// Commits what partitions have in the object store.
+    pub tier: Arc<TierContext>,
     /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
     pub answers: Arc<ByteBudget>,
     /// Limits the buffers of all reads from the disks.

@@ -1,6 +1,7 @@
 //! The metrics of a broker. They are read from its partitions at each scrape.
 
 mod compaction;
+mod store;
 mod transactions;
 
 use crate::byte_budget::ByteBudget;
@@ -161,7 +162,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 45] = [
+pub static FAMILIES: [&Family; 51] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -174,6 +175,12 @@ pub static FAMILIES: [&Family; 45] = [
     &compaction::BYTES_READ,
     &compaction::BYTES_WRITTEN,
     &compaction::BUSY,
+    &store::BYTES,
+    &store::LAG_BYTES,
+    &store::LAG_SECONDS,
+    &store::UPLOADED,
+    &store::FAILURES,
+    &store::CACHE,
     &transactions::MARKERS,
     &transactions::UNDECIDED,
     &transactions::IDLE,
@@ -230,6 +237,8 @@ struct Topic {
     segments: u64,
     /// Only for a compacted topic.
     compacted: Option<Compacted>,
+    /// Only for a topic that uses the object store.
+    in_store: Option<store::InStore>,
     /// Only if there are some.
     open_transactions: Option<OpenTransactions>,
 }
@@ -258,6 +267,9 @@ impl Topic {
         if log.config().cleanup_compact {
             self.compacted.get_or_insert_default().add(partition);
         }
+        if partition.uses_store() && partition.leading().is_some() {
+            self.in_store.get_or_insert_default().add(partition, now);
+        }
         if let Some(open) = OpenTransactions::of(partition, now) {
             self.open_transactions.get_or_insert_default().add(open);
         }
@@ -272,6 +284,9 @@ impl Topic {
         samples.count(&SEGMENTS, &[name], self.segments);
         if let Some(compacted) = &self.compacted {
             compacted.report(name, samples);
+        }
+        if let Some(in_store) = &self.in_store {
+            in_store.report(name, samples);
         }
         if let Some(open) = &self.open_transactions {
             open.report(name, samples);
@@ -337,6 +352,7 @@ impl Source for BrokerSource {
         }
         samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
         transactions::report_markers(&parts.transactions, samples);
+        parts.engine.replicas.store().iter().for_each(|store| store::report(store, samples));
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
         samples.count(&DENIED, &[], parts.access.audit().denials());

@@ -7,6 +7,7 @@ use crate::forward;
 use crate::forward::Forwarder;
 use crate::local::{Local, time_left};
 use crate::read::list_offsets;
+use crate::store;
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_partition::errors::unknown_topic;
@@ -31,8 +32,12 @@ impl Admin {
     pub async fn create_topics(
         &self,
         caller: &Caller,
-        request: v1::CreateTopicsRequest,
+        mut request: v1::CreateTopicsRequest,
     ) -> Result<v1::CreateTopicsResponse, ApiError> {
+        request
+            .topics
+            .iter_mut()
+            .try_for_each(|topic| store::settle_new_topic(&self.local, &mut topic.configs))?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
         let mut answer = self.local.controller.create_topics(request, time_left(until)).await?;
@@ -125,6 +130,7 @@ impl Admin {
         caller: &Caller,
         request: v1::AlterConfigsRequest,
     ) -> Result<v1::AlterConfigsResponse, ApiError> {
+        store::check_settings(&self.local, &request.set, "set")?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
         let answer = self.local.controller.alter_configs(request, time_left(until)).await?;

@@ -107,7 +107,9 @@ pub fn list_led_here(
 /// records.
 fn lag(partition: &Partition, adding: &[BrokerId]) -> u64 {
     let log = partition.log();
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    // A new replica copies only what the object store lacks.
+    let uploaded = partition.tier_state().filter(|tier| tier.has_records()).map(|tier| tier.end);
+    let (start, end) = (uploaded.unwrap_or(log.log_start_offset()), log.log_end_offset());
     let slowest = adding
         .iter()
         .map(|id| partition.follower_progress(*id).map_or(start, |progress| progress.log_end))

@@ -83,7 +83,7 @@ impl Operations {
     /// The first offset of a partition, if this broker leads it.
     pub fn log_start(&self, caller: &Caller, topic: &str, partition: i32) -> Option<Offset> {
         let found = self.local.engine.led_here(topic, partition).ok()?;
-        caller.access.may(Operation::Describe, Resource::topic(topic)).then(|| found.log().log_start_offset())
+        caller.access.may(Operation::Describe, Resource::topic(topic)).then(|| found.log_start())
     }
 
     /// The topics that are set aside. Their names must not reach a caller who may not see them.
@@ -106,7 +106,6 @@ impl Operations {
         let found = self.local.engine.led_here(topic, partition).ok();
         found
             .filter(|_| caller.access.may(Operation::Describe, Resource::topic(topic)))?
-            .log()
             .epoch_of_record(offset)
     }
 
@@ -176,7 +175,7 @@ impl Operations {
         // The log knows an epoch only from its first record on, but ListOffsets names it earlier.
         let without_records =
             (0..=own.get()).contains(&epoch.get()).then(|| (epoch, found.log().log_end_offset()));
-        let end = found.log().epoch_end_offset(epoch).or(without_records);
+        let end = found.epoch_end_offset(epoch).or(without_records);
         match found.leading() {
             Some(role) if role.leader_epoch == own => Ok(end),
             _ => Err(engine.not_led_here(topic, partition)),

@@ -9,6 +9,7 @@ use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use crate::group::{in_transaction, list, member, poll, reset};
 use crate::search::Searches;
+use crate::store;
 use thalweg_proto::{ApiError, v1};
 
 /// Defines a method of [`Operations`] for each line: its name, its request and answer, the part that it works
@@ -66,6 +67,9 @@ operations! {
     delete_set_aside(DeleteSetAsideRequest) -> DeleteSetAsideResponse, admin: Admin::delete_set_aside;
     describe_features(DescribeFeaturesRequest) -> DescribeFeaturesResponse, admin: Admin::describe_features;
     upgrade_features(UpgradeFeaturesRequest) -> UpgradeFeaturesResponse, admin: Admin::upgrade_features;
+    list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse, groups: store::list_stored_topics;
+    restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse, groups: store::restore_stored_topic;
+    claim_store(ClaimStoreRequest) -> ClaimStoreResponse, groups: store::claim_store;
 
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse, cluster: Cluster::describe_cluster;
     describe_broker(DescribeBrokerRequest) -> DescribeBrokerResponse, cluster: Cluster::describe_broker;

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::BrokerId;
+use thalweg_core::{BrokerId, Timestamp};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::internal::v1 as internal;
@@ -81,22 +81,24 @@ fn count(local: &Local, names: &[String]) -> (Vec<v1::Usage>, v1::Usage) {
     let mut topics: BTreeMap<&str, Option<v1::Usage>> =
         names.iter().map(|name| (name.as_str(), None)).collect();
     let (mut total, image) = (v1::Usage::default(), local.engine.metadata.snapshot());
+    let now = local.engine.clock.steady();
     for partition in local.engine.replicas.served() {
         let topic = partition.topic_partition().topic.as_str();
         if let Some(usage) = topics.get_mut(topic) {
             add(
                 usage.get_or_insert_with(|| v1::Usage { topic: topic.to_owned(), ..Default::default() }),
                 &partition,
+                now,
             );
         }
         if image.topic(topic).is_some_and(|topic| !topic.internal) {
-            add(&mut total, &partition);
+            add(&mut total, &partition, now);
         }
     }
     (topics.into_values().flatten().collect(), total)
 }
 
-fn add(usage: &mut v1::Usage, partition: &Partition) {
+fn add(usage: &mut v1::Usage, partition: &Partition, now: Timestamp) {
     let (traffic, log) = (partition.traffic(), partition.log());
     usage.records_in += traffic.records_in();
     usage.bytes_in += traffic.bytes_in();
@@ -105,7 +107,11 @@ fn add(usage: &mut v1::Usage, partition: &Partition) {
     if partition.leading().is_some() {
         usage.led_partitions += 1;
         usage.log_bytes += log.size_bytes();
-        usage.offsets +=
-            u64::try_from(log.high_watermark().get() - log.log_start_offset().get()).unwrap_or(0);
+        usage.offsets += u64::try_from(log.high_watermark().get() - partition.log_start().get()).unwrap_or(0);
+        usage.remote_bytes += partition.tier_state().map_or(0, |tier| tier.bytes);
+        if let Some(lag) = partition.upload_lag(now) {
+            usage.upload_lag_bytes += lag.bytes;
+            usage.upload_lag_ms = usage.upload_lag_ms.max(lag.millis);
+        }
     }
 }

@@ -2,14 +2,16 @@
 
 use super::{SETTLE_TIMEOUT, check_routing, read_bound};
 use crate::local::Local;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use std::ops::Range;
 use std::sync::Arc;
 use thalweg_core::batch::BatchIter;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
-use thalweg_partition::errors;
-use thalweg_partition::read::{Read, ReadLimits, read_blocking, wait_until_settled};
+use thalweg_partition::read::{Read, ReadLimits, by_time, read, wait_until_settled};
 use thalweg_partition::replicas::Partition;
+use thalweg_partition::{errors, tier};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use tokio::time::Instant;
@@ -23,7 +25,10 @@ const NEXT_RECORD_READ: ReadLimits = ReadLimits { max_bytes: 64 << 10, whole_fir
 /// How often it reads on behind batches from which compaction has removed all records.
 const MAX_EMPTY_READS: usize = 4;
 
-/// Serves ListOffsets. Lookups by timestamp read files, so they run on a blocking thread.
+/// How many partitions of a request are served at the same time.
+const AT_ONCE: usize = 16;
+
+/// Serves ListOffsets.
 pub async fn list_offsets(
     local: Arc<Local>,
     request: v1::ListOffsetsRequest,
@@ -38,12 +43,10 @@ pub async fn list_offsets(
         let message = format!("ask for the next record of at most {MAX_NEXT_RECORDS} partitions");
         return Err(ApiError::invalid("partitions", message));
     }
-    let reads_files = [v1::OffsetSpec::Timestamp, v1::OffsetSpec::MaxTimestamp, v1::OffsetSpec::NextRecord]
-        .into_iter()
-        .any(|spec| count(spec) > 0);
     settle(&local, &request.partitions).await;
-    let look = move || {
-        let results = request.partitions.into_iter().map(|wanted| match offset_of(&local, &wanted, bound) {
+    let local = &*local;
+    let look_up = |wanted: v1::ListOffsetsPartition| async move {
+        match offset_of(local, &wanted, bound).await {
             Ok(result) => Ok(result),
             Err(error) if is_single => Err(error),
             Err(error) => Ok(v1::ListOffsetsResult {
@@ -56,10 +59,10 @@ pub async fn list_offsets(
                 log_start_offset: None,
                 log_bytes: None,
             }),
-        });
-        Ok(v1::ListOffsetsResponse { results: results.collect::<Result<_, ApiError>>()? })
+        }
     };
-    if reads_files { run_blocking(look).await } else { look() }
+    let results = stream::iter(request.partitions).map(look_up).buffered(AT_ONCE).try_collect().await?;
+    Ok(v1::ListOffsetsResponse { results })
 }
 
 /// Waits a moment for newly elected leaders to learn their high watermark.
@@ -73,7 +76,7 @@ async fn settle(local: &Local, partitions: &[v1::ListOffsetsPartition]) {
     }
 }
 
-fn offset_of(
+async fn offset_of(
     local: &Local,
     wanted: &v1::ListOffsetsPartition,
     bound: ReadBound,
@@ -93,21 +96,30 @@ fn offset_of(
     };
     let found = match spec {
         v1::OffsetSpec::Unspecified | v1::OffsetSpec::Latest => Some((end, Timestamp::NONE)),
-        v1::OffsetSpec::Earliest => Some((log.log_start_offset(), Timestamp::NONE)),
-        v1::OffsetSpec::Timestamp => log
-            .offset_for_timestamp(Timestamp(wanted.timestamp_ms))
-            .map_err(|error| errors::of_read(&error, end))?,
-        v1::OffsetSpec::MaxTimestamp => {
-            log.max_timestamp_offset().map_err(|error| errors::of_read(&error, end))?
+        v1::OffsetSpec::Earliest if partition.is_log_start_unknown() => {
+            let message = format!(
+                "the leader of {} is looking for its old records in the object store; retry",
+                partition.topic_partition()
+            );
+            return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message));
         }
+        v1::OffsetSpec::Earliest => Some((partition.log_start(), Timestamp::NONE)),
+        v1::OffsetSpec::EarliestLocal => {
+            Some((log.log_start_offset().max(partition.log_start()), Timestamp::NONE))
+        }
+        v1::OffsetSpec::UploadedEnd => {
+            partition.tier_state().filter(|tier| tier.has_records()).map(|tier| (tier.end, Timestamp::NONE))
+        }
+        v1::OffsetSpec::Timestamp => by_time::first_at(&partition, Timestamp(wanted.timestamp_ms)).await?,
+        v1::OffsetSpec::MaxTimestamp => by_time::latest(&partition).await?,
         v1::OffsetSpec::NextRecord => {
-            let from = Offset(wanted.from_offset).max(log.log_start_offset());
-            next_record(&partition, from, end, bound)?.map(|offset| (offset, Timestamp::NONE))
+            let from = Offset(wanted.from_offset).max(partition.log_start());
+            next_record(local, &partition, from..end, bound).await?.map(|offset| (offset, Timestamp::NONE))
         }
     };
-    let by_time = matches!(spec, v1::OffsetSpec::Timestamp | v1::OffsetSpec::MaxTimestamp);
+    let is_by_time = matches!(spec, v1::OffsetSpec::Timestamp | v1::OffsetSpec::MaxTimestamp);
     // The log searches all of its records, but a caller may only see committed ones.
-    let found = found.filter(|(offset, _)| !by_time || *offset < end);
+    let found = found.filter(|(offset, _)| !is_by_time || *offset < end);
     // An earlier leader may have returned a higher offset than this new leader can return yet (catalogue 6).
     let latest = matches!(spec, v1::OffsetSpec::Unspecified | v1::OffsetSpec::Latest);
     if (latest || spec == v1::OffsetSpec::MaxTimestamp || found.is_none())
@@ -123,22 +135,27 @@ fn offset_of(
         timestamp_ms: timestamp.as_millis(),
         leader_epoch: partition.role().leader_epoch.get(),
         error: None,
-        log_start_offset: Some(log.log_start_offset().get()),
+        log_start_offset: Some(partition.log_start().get()),
         log_bytes: i64::try_from(log.size_bytes()).ok(),
     })
 }
 
 /// The first offset from `from` on, and before `end`, that may have a record for a reader with this bound.
-fn next_record(
-    partition: &Partition,
-    mut from: Offset,
-    end: Offset,
+async fn next_record(
+    local: &Local,
+    partition: &Arc<Partition>,
+    Range { start: mut from, end }: Range<Offset>,
     bound: ReadBound,
 ) -> Result<Option<Offset>, ApiError> {
     for _ in 0..MAX_EMPTY_READS {
-        let read =
-            (from < end).then(|| read_blocking(partition, Read { from, bound, limits: NEXT_RECORD_READ }));
-        let Some(read) = read.transpose()?.filter(|read| read.next_offset > from) else { return Ok(None) };
+        if from >= end {
+            return Ok(None);
+        }
+        let turn = || local.room_for_disk_read(NEXT_RECORD_READ.max_bytes);
+        let read = read(partition, Read { from, bound, limits: NEXT_RECORD_READ }, turn).await?;
+        if read.next_offset <= from {
+            return Ok(None);
+        }
         let batches = read.pieces.iter().flat_map(|piece| BatchIter::new(piece).flatten());
         let mut headers = batches.map(|batch| batch.header);
         match headers.find(|header| header.record_count > 0) {
@@ -163,29 +180,25 @@ pub async fn delete_records(
             let _ = wait_until_settled(&partition, until).await;
         }
     }
-    run_blocking(move || {
-        let results =
-            request.partitions.into_iter().map(|wanted| match delete(&local, &wanted, request.force) {
-                Ok(log_start) => Ok(v1::DeleteRecordsResult {
-                    topic: wanted.topic,
-                    partition: wanted.partition,
-                    log_start_offset: log_start.get(),
-                    error: None,
-                }),
-                Err(error) if is_single => Err(error),
-                Err(error) => Ok(v1::DeleteRecordsResult {
-                    topic: wanted.topic,
-                    partition: wanted.partition,
-                    log_start_offset: Offset::NONE.get(),
-                    error: Some(error.to_proto()),
-                }),
-            });
-        Ok(v1::DeleteRecordsResponse { results: results.collect::<Result<_, ApiError>>()? })
-    })
-    .await
+    let (local, force) = (&*local, request.force);
+    let delete = |wanted: v1::DeleteRecordsPartition| async move {
+        let (log_start, error) = match delete(local, &wanted, force).await {
+            Ok(log_start) => (log_start, None),
+            Err(error) if is_single => return Err(error),
+            Err(error) => (Offset::NONE, Some(error.to_proto())),
+        };
+        Ok(v1::DeleteRecordsResult {
+            topic: wanted.topic,
+            partition: wanted.partition,
+            log_start_offset: log_start.get(),
+            error,
+        })
+    };
+    let results = stream::iter(request.partitions).map(delete).buffered(AT_ONCE).try_collect().await?;
+    Ok(v1::DeleteRecordsResponse { results })
 }
 
-fn delete(local: &Local, wanted: &v1::DeleteRecordsPartition, force: bool) -> Result<Offset, ApiError> {
+async fn delete(local: &Local, wanted: &v1::DeleteRecordsPartition, force: bool) -> Result<Offset, ApiError> {
     let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
     check_policy(local, &wanted.topic)?;
     let log = partition.log();
@@ -204,15 +217,29 @@ fn delete(local: &Local, wanted: &v1::DeleteRecordsPartition, force: bool) -> Re
         return Err(errors::offset_not_available(&partition));
     }
     if before > high_watermark {
-        let error = errors::offset_out_of_range(before, log.log_start_offset(), high_watermark);
+        let error = errors::offset_out_of_range(before, partition.log_start(), high_watermark);
         return Err(error.with_field("before_offset"));
     }
     if !force {
         thalweg_partition::transaction::check_trim(&partition, before)?;
     }
-    let start = log.delete_records(before).map_err(|error| errors::of_read(&error, high_watermark))?;
+    // Before the disk loses the records, so that no gap is left behind those in the store. And after that, because the
+    // first upload may have begun meanwhile.
+    let raise_start = || async {
+        match partition.uses_store() {
+            true => tier::raise_start(&local.tier, &partition, before).await,
+            false => Ok(()),
+        }
+    };
+    raise_start().await?;
+    let log = Arc::clone(log);
+    let deleted = blocking::run(move || {
+        log.delete_records(before).map_err(|error| errors::of_read(&error, high_watermark))
+    });
+    deleted.await.map_err(|error| errors::internal("the records could not be deleted", error))??;
+    raise_start().await?;
     partition.log_start_moved();
-    Ok(start)
+    Ok(partition.log_start())
 }
 
 /// Refuses to delete records of internal topics, and of topics without the `delete` cleanup policy, as Kafka
@@ -236,10 +263,4 @@ fn check_count(partitions: usize) -> Result<(), ApiError> {
         return Err(ApiError::invalid("partitions", format!("name 1 to {MAX_PARTITIONS} partitions")));
     }
     Ok(())
-}
-
-async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    blocking::run(work).await.map_err(|error| errors::internal("the lookup failed", error))?
 }

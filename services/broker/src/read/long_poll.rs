@@ -25,7 +25,8 @@ pub struct Terms {
     pub until: Instant,
     /// When the answer must leave, even if the disk has not answered.
     pub deadline: Option<Instant>,
-    /// How long the other partitions wait for one that is read from the disk, so that all keep their order.
+    /// How long the other partitions wait for one that is read from the disk, so that all keep their order. They do not
+    /// wait for the object store.
     pub patience: Duration,
     /// Whether to fill the answer from the next segments, and to wait for `min_bytes` although a partition has
     /// reached its limit. Kafka does neither.
@@ -60,7 +61,7 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
     let stopping = local.engine.shutdown.triggered();
     tokio::pin!(stopping);
     // Nobody waits again for the reads of an earlier call.
-    let mut patient_until = reader.is_reading().then(Instant::now);
+    let mut patient_until = reader.is_reading_locally().then(Instant::now);
     reader.take_notifications();
     loop {
         if let Some((key, result)) = reader.take_finished() {
@@ -68,11 +69,12 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
                 // Other tasks of the thread get a turn before the next part of a long aborted transaction.
                 tokio::task::yield_now().await;
             }
-            patient_until = patient_until.filter(|_| answer.is_enough() || reader.is_reading());
+            patient_until = patient_until.filter(|_| answer.is_enough() || reader.is_reading_locally());
             continue;
         }
-        let patience =
-            reader.is_reading().then(|| *patient_until.get_or_insert(Instant::now() + terms.patience));
+        let patience = reader
+            .is_reading_locally()
+            .then(|| *patient_until.get_or_insert(Instant::now() + terms.patience));
         let patience = patience.filter(|until| *until > Instant::now());
         if patience.is_none() && reader.begin_next(|key, value| answer.limits(key, max_bytes(value))) {
             continue;

@@ -5,7 +5,7 @@
 //!             ▲                                                   │
 //!             └───────── a notification, or `read_again` ─────────┘
 //! ```
-//! A partition without news costs nothing. A read that waits for the disk holds up no other partition.
+//! A partition without news costs nothing. A read that waits for the disk or the object store holds up no other partition.
 //!
 //! A follower serves only what its leader would (ADR 47). In place of any error, it names the leader.
 
@@ -14,7 +14,7 @@ use super::ahead::{Position, ReadAhead};
 use super::confirm_leader::Refusal;
 use super::contacts::Contacts;
 use crate::local::Local;
-use futures_util::future::{AbortHandle, Abortable, BoxFuture};
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{
-    Batches, Read, ReadLimits, divergence, read, readable_end, wait_until_settled,
+    Batches, Read, ReadLimits, divergence, is_local, read, readable_end, wait_until_settled,
 };
 use thalweg_partition::replicas::{LeaderContact, Partition, Registration, Waiter};
 use thalweg_proto::ApiError;
@@ -33,6 +33,8 @@ use tokio::time::Instant;
 
 /// How many reads of one reader may use the disk at the same time.
 const DISK_READS: usize = 2;
+/// How many reads of one reader may use the object store at the same time.
+const STORE_READS: usize = 4;
 
 /// A partition and an offset, as a request names them.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +73,9 @@ pub struct Reader<T> {
     /// A read that has ended during [`Reader::changed`].
     done: Option<Done>,
     disk: Arc<Semaphore>,
+    store: Arc<Semaphore>,
+    /// How many of the reads that have begun are from this broker's own log.
+    local_reads: usize,
     ahead: Option<Arc<ReadAhead>>,
     contacts: Contacts,
     /// Whether the caller is known to be in another rack.
@@ -89,7 +94,8 @@ struct Slot<T> {
     turn: u64,
     /// Whether there was news during the read.
     has_news: bool,
-    reading: Option<AbortHandle>,
+    /// The read that has begun, and whether it is from this broker's own log.
+    reading: Option<(AbortHandle, bool)>,
 }
 
 /// A replica with its leader epoch, and on a follower the contact with the leader.
@@ -113,6 +119,8 @@ impl<T> Reader<T> {
             reading: FuturesUnordered::new(),
             done: None,
             disk: Arc::new(Semaphore::new(DISK_READS)),
+            store: Arc::new(Semaphore::new(STORE_READS)),
+            local_reads: 0,
             ahead: None,
             contacts: Contacts::default(),
             is_in_other_rack: false,
@@ -310,6 +318,8 @@ impl<T> Reader<T> {
         let (at, limits) = (self.position(key), limits(key, self.value(key)));
         let (local, disk, ahead) = (Arc::clone(&self.local), Arc::clone(&self.disk), self.ahead.clone());
         let follower = self.slot(key).follower.clone();
+        let is_local = is_local(&at.partition, at.offset);
+        let store = (!is_local).then(|| Arc::clone(&self.store));
         let reading = async move {
             if let Some((contact, ping)) = follower
                 && !contact.wait(ping).await
@@ -323,6 +333,7 @@ impl<T> Reader<T> {
             if let Some(batches) = ahead.and_then(|ahead| ahead.take(&at, limits.max_bytes)) {
                 return Ok(batches);
             }
+            let _turn_at_store = OptionFuture::from(store.map(Semaphore::acquire_owned)).await;
             let turn = || async {
                 (Arc::clone(&disk).acquire_owned().await, local.room_for_disk_read(limits.max_bytes).await)
             };
@@ -332,13 +343,19 @@ impl<T> Reader<T> {
         self.reading.push(Abortable::new(reading.map(move |result| (key, result)).boxed(), registration));
         let slot = self.slot_mut(key);
         slot.registration.acknowledge();
-        slot.reading = Some(handle);
+        slot.reading = Some((handle, is_local));
+        self.local_reads += usize::from(is_local);
         true
     }
 
     /// Whether a read has begun and is not taken yet.
     pub fn is_reading(&self) -> bool {
         self.done.is_some() || !self.reading.is_empty()
+    }
+
+    /// Like [`Reader::is_reading`], without the reads from the object store.
+    pub fn is_reading_locally(&self) -> bool {
+        self.local_reads > 0
     }
 
     /// The result of a read that has ended. The partition stays at its offset until [`Reader::advance`].
@@ -353,7 +370,7 @@ impl<T> Reader<T> {
             };
             let is_strict = !self.bound.hides();
             let slot = self.slots[key as usize].as_mut().expect("the read of a removed partition is aborted");
-            slot.reading = None;
+            self.local_reads -= slot.reading.take().map_or(0, |(_, is_local)| usize::from(is_local));
             if std::mem::take(&mut slot.has_news) {
                 self.is_ready[key as usize] = true;
                 self.ready.push_back(key);
@@ -405,9 +422,10 @@ impl<T> Reader<T> {
     /// Gives up the read of a partition, if one has begun. The partition is ready again.
     fn cancel(&mut self, key: Key) {
         let slot = self.slot_mut(key);
-        if let Some(reading) = slot.reading.take() {
+        if let Some((reading, is_local)) = slot.reading.take() {
             reading.abort();
             slot.has_news = false;
+            self.local_reads -= usize::from(is_local);
             self.read_first(key);
             self.done.take_if(|(done, _)| *done == key);
         }

@@ -124,7 +124,7 @@ fn follower_for(local: &Local, rack: &str, at: &Position) -> Option<BrokerId> {
     let (log, index) = (at.partition.log(), at.partition.topic_partition().partition);
     // A client resets its position only after an answer of the leader.
     if at.partition.is_high_watermark_unknown()
-        || !(log.log_start_offset()..=log.high_watermark()).contains(&at.offset)
+        || !(at.partition.log_start()..=log.high_watermark()).contains(&at.offset)
     {
         return None;
     }

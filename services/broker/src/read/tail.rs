@@ -16,10 +16,9 @@ use thalweg_core::{Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::errors;
 use thalweg_partition::errors::unknown_topic;
-use thalweg_partition::read::{readable_end, wait_until_settled};
+use thalweg_partition::read::{by_time, readable_end, wait_until_settled};
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::blocking;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -42,26 +41,21 @@ pub async fn tail(
             wait_until_settled(partition, until).await?;
         }
     }
-    // The check of a given offset reads no files, so it runs here.
     if let Start::Offset(_) = start {
         for partition in &partitions {
             let Some(epoch) = partition.leading().map(|role| role.leader_epoch) else { continue };
-            if let Err(error) = start.offset(partition, bound) {
+            if let Err(error) = start.offset(partition, bound).await {
                 return Err(confirm_leader(&local, partition, epoch, error).await);
             }
         }
     }
     // `until_end` covers every acknowledged record, so an open transaction must not lower the offsets.
     let lookup = if request.until_end { ReadBound::HighWatermark } else { bound };
-    // Lookups by timestamp read files.
-    let starts = blocking::run(move || {
-        partitions
-            .into_iter()
-            .map(|partition| start.offset(&partition, lookup).map(|offset| (partition, offset)))
-            .collect::<Result<Vec<_>, ApiError>>()
-    })
-    .await
-    .map_err(|error| errors::internal("the start could not be looked up", error))??;
+    let mut starts = Vec::new();
+    for partition in partitions {
+        let offset = start.offset(&partition, lookup).await?;
+        starts.push((partition, offset));
+    }
 
     let max_inflated_bytes = local.config.limits.max_inflated_bytes;
     let mut reader =
@@ -125,25 +119,25 @@ impl Start {
         }
     }
 
-    fn offset(self, partition: &Partition, bound: ReadBound) -> Result<Offset, ApiError> {
+    async fn offset(self, partition: &Arc<Partition>, bound: ReadBound) -> Result<Offset, ApiError> {
         let log = partition.log();
         let (end, high_watermark) = (readable_end(partition, bound), log.high_watermark());
         match self {
             Start::Latest => Ok(end),
-            Start::Earliest => Ok(log.log_start_offset()),
+            Start::Earliest => Ok(partition.log_start()),
             // A reader may start at the high watermark and wait there, also if it is behind an open
             // transaction. A newly elected leader may not know the full high watermark yet, so it accepts
             // offsets up to the end of its log.
             Start::Offset(offset)
-                if offset < log.log_start_offset()
+                if offset < partition.log_start()
                     || (offset > high_watermark
                         && !(partition.is_high_watermark_unknown() && offset <= log.log_end_offset())) =>
             {
-                Err(errors::offset_out_of_range(offset, log.log_start_offset(), high_watermark))
+                Err(errors::offset_out_of_range(offset, partition.log_start(), high_watermark))
             }
             Start::Offset(offset) => Ok(offset),
             Start::Timestamp(at) => {
-                let found = log.offset_for_timestamp(at).map_err(|error| errors::of_read(&error, end))?;
+                let found = by_time::first_at(partition, at).await?;
                 Ok(found.map_or(end, |(offset, _)| offset.min(end)))
             }
         }

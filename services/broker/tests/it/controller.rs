@@ -357,6 +357,15 @@ impl ControllerService for FakeController {
         Ok(Answer::new(internal::ChangeAccessResponse { metadata_version }))
     }
 
+    async fn change_tier(
+        &self,
+        request: Request<internal::ChangeTierRequest>,
+    ) -> Result<Answer<internal::ChangeTierResponse>, Status> {
+        let (metadata_version, _) =
+            self.answer(codec::decode_command(&request.into_inner().command).unwrap())?;
+        Ok(Answer::new(internal::ChangeTierResponse { metadata_version }))
+    }
+
     async fn hand_over_partitions(
         &self,
         request: Request<internal::HandOverPartitionsRequest>,

@@ -233,6 +233,7 @@ async fn a_broker_runs_on_the_given_clock_disks_and_network() {
     let dialler = Arc::clone(&dialled);
     let storage = GatedStorage::new();
     let seams = BrokerSeams {
+        objects: None,
         kafka: Vec::new(),
         http: None,
         clock: Arc::new(WallClock),

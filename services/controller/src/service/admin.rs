@@ -195,6 +195,24 @@ impl AdminService for Admin {
         routed!(self.router, request, AdminServiceClient::delete_set_aside, |r| self.recoveries.delete(r))
     }
 
+    async fn list_stored_topics(
+        &self,
+        _: Request<v1::ListStoredTopicsRequest>,
+    ) -> Answer<v1::ListStoredTopicsResponse> {
+        Err(ask_a_broker())
+    }
+
+    async fn restore_stored_topic(
+        &self,
+        _: Request<v1::RestoreStoredTopicRequest>,
+    ) -> Answer<v1::RestoreStoredTopicResponse> {
+        Err(ask_a_broker())
+    }
+
+    async fn claim_store(&self, _: Request<v1::ClaimStoreRequest>) -> Answer<v1::ClaimStoreResponse> {
+        Err(ask_a_broker())
+    }
+
     async fn describe_features(
         &self,
         request: Request<v1::DescribeFeaturesRequest>,

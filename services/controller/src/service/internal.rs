@@ -330,6 +330,16 @@ impl ControllerService for Internal {
         })
     }
 
+    async fn change_tier(
+        &self,
+        request: Request<wire::ChangeTierRequest>,
+    ) -> Result<Response<wire::ChangeTierResponse>, Status> {
+        routed!(self.router, request, ControllerServiceClient::change_tier, |r| super::tier::change(
+            &self.quorum,
+            r
+        ))
+    }
+
     async fn allocate_producer_ids(
         &self,
         request: Request<wire::AllocateProducerIdsRequest>,

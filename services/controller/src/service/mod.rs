@@ -8,6 +8,7 @@ pub mod features;
 mod hand_over;
 pub mod internal;
 mod partitions;
+mod tier;
 mod topics;
 mod voters;
 mod watch;

@@ -152,7 +152,9 @@ fn differences(wanted: &DesiredTopic, found: Option<&TopicView>) -> Vec<Change> 
             changes.push(Change::Set { key: key.clone(), from: from.cloned(), to: to.clone() });
         }
     }
-    let surplus = found.configs.iter().filter(|(key, _)| !wanted.configs.contains_key(*key));
+    // The brokers set this one on new topics if it is the cluster's default.
+    let is_surplus = |key: &String| !wanted.configs.contains_key(key) && key != "remote.storage.enable";
+    let surplus = found.configs.iter().filter(|(key, _)| is_surplus(key));
     changes.extend(surplus.map(|(key, from)| Change::Unset { key: key.clone(), from: from.clone() }));
     changes
 }

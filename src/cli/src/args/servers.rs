@@ -7,6 +7,7 @@ use super::cleaner::CleanerArgs;
 use super::connection_limits::ConnectionLimitArgs;
 use super::group_config::GroupConfigArgs;
 use super::http::HttpArgs;
+use super::store::StoreArgs;
 use super::tls::TlsMode;
 use super::transaction_config::TransactionConfigArgs;
 use crate::global::OutputFormat;
@@ -124,6 +125,8 @@ pub struct DevArgs {
     pub access: AccessArgs,
     #[command(flatten)]
     pub cleaner: CleanerArgs,
+    #[command(flatten)]
+    pub store: StoreArgs,
     #[command(flatten)]
     pub repair: RepairArgs,
     #[command(flatten)]
@@ -381,6 +384,8 @@ pub struct BrokerArgs {
     pub access: AccessArgs,
     #[command(flatten)]
     pub cleaner: CleanerArgs,
+    #[command(flatten)]
+    pub store: StoreArgs,
     #[command(flatten)]
     pub repair: RepairArgs,
 }

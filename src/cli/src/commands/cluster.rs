@@ -2,6 +2,7 @@
 
 mod features;
 mod set_aside;
+mod store;
 
 use super::broker::{known_json, state};
 use crate::args::{ClusterArgs, ClusterCommand};
@@ -38,6 +39,7 @@ pub async fn run(global: &Global, args: ClusterArgs) -> Result<(), CliError> {
         }
         ClusterCommand::Features { command } => features::run(global, &admin, command).await,
         ClusterCommand::SetAside { command } => set_aside::run(global, &admin, command).await,
+        ClusterCommand::Store { command } => store::run(global, &admin, command).await,
         ClusterCommand::RemoveCoordinator { id } => {
             change(&admin, admin.unregister_coordinator(id), |error| refused(error, None)).await?;
             match global.output {

@@ -175,6 +175,42 @@ impl Admin {
         Ok(self.client.call(call).await?.deleted)
     }
 
+    /// Lists the topics in the brokers' object store: those of the cluster with this id, or of all clusters if it is empty.
+    pub async fn list_stored_topics(&self, cluster_id: &str) -> Result<Vec<proto::StoredTopic>, ClientError> {
+        let (mut topics, mut page_token) = (Vec::new(), String::new());
+        loop {
+            let request = proto::ListStoredTopicsRequest { cluster_id: cluster_id.to_owned(), page_token };
+            let call = |channel| {
+                let request = request.clone();
+                async move { admin(channel).list_stored_topics(request).await }
+            };
+            let page = self.client.call(call).await?;
+            topics.extend(page.topics);
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(topics);
+            }
+        }
+    }
+
+    /// Creates a topic from the object store, with the offsets of its groups.
+    pub async fn restore_stored_topic(
+        &self,
+        request: proto::RestoreStoredTopicRequest,
+    ) -> Result<proto::RestoreStoredTopicResponse, ClientError> {
+        let call = |channel| {
+            let request = request.clone();
+            async move { admin(channel).restore_stored_topic(request).await }
+        };
+        self.client.call(call).await
+    }
+
+    /// Says that no other cluster uses this one's folder in the object store. Returns how many had used it.
+    pub async fn claim_store(&self) -> Result<u32, ClientError> {
+        let call = |channel| async move { admin(channel).claim_store(proto::ClaimStoreRequest {}).await };
+        Ok(self.client.call(call).await?.other_users)
+    }
+
     /// Removes a controller from the voters. Its id can never be used again. Returns the ids of all voters
     /// after the change.
     pub async fn remove_voter(&self, node: u64) -> Result<Vec<u64>, ClientError> {

@@ -195,6 +195,9 @@ unsupported! {
     list_set_aside(ListSetAsideRequest) -> ListSetAsideResponse;
     restore_set_aside(RestoreSetAsideRequest) -> RestoreSetAsideResponse;
     delete_set_aside(DeleteSetAsideRequest) -> DeleteSetAsideResponse;
+    list_stored_topics(ListStoredTopicsRequest) -> ListStoredTopicsResponse;
+    restore_stored_topic(RestoreStoredTopicRequest) -> RestoreStoredTopicResponse;
+    claim_store(ClaimStoreRequest) -> ClaimStoreResponse;
 }
 
 #[tonic::async_trait]

@@ -1,7 +1,8 @@
-//! All configuration keys of topics. Names, defaults and limits are those of Kafka; `write.caching` is
-//! specific to Thalweg.
+//! All configuration keys of topics. Names, defaults and limits are those of Kafka; `write.caching` and
+//! `remote.max.lag.ms` are specific to Thalweg.
 
 use super::CleanupPolicy;
+use super::LocalLimit;
 use super::TopicCompression;
 use super::TopicConfig;
 use super::value::{Kind, Unit, Value};
@@ -105,6 +106,12 @@ catalogue! {
     "index.interval.bytes" between(0, MAX_I32), Bytes, "4096",
         Int(number) => config { config.index_interval_bytes = number as u64 },
         "The number of log bytes between two entries of the offset index. A lower value makes lookups more exact and the index larger.";
+    "local.retention.bytes" at_least(-2), Bytes, "-2",
+        Int(number) => config { config.local_retention_bytes = LocalLimit::of(number) },
+        "With remote.storage.enable, the maximum size of a partition on a broker's disk. Only uploaded segments are deleted for it. -2 takes retention.bytes, and -1 sets no limit.";
+    "local.retention.ms" at_least(-2), Milliseconds, "-2",
+        Int(number) => config { config.local_retention_ms = LocalLimit::of(number) },
+        "With remote.storage.enable, how long records stay on the brokers' disks. Only uploaded segments are deleted for it. -2 takes retention.ms, and -1 sets no limit.";
     "max.compaction.lag.ms" at_least(1), Milliseconds, "9223372036854775807",
         Int(number) => config { config.max_compaction_lag_ms = unless_never(number) },
         "The maximum time that a record of a compacted log stays uncompacted, regardless of min.cleanable.dirty.ratio. The active segment is closed when it reaches this age.";
@@ -132,6 +139,18 @@ catalogue! {
     "preallocate" Kind::Bool, None, "false",
         Bool(flag) => config { config.preallocate = flag },
         "Has no effect; exists for compatibility with Kafka's tools. Disk space is reserved ahead of the writes, in growing steps, and freed when a segment is closed. With write.caching, only a busy log reserves space: that of its next segment.";
+    "remote.log.copy.disable" Kind::Bool, None, "false",
+        Bool(flag) => config { config.remote_log_copy_disable = flag },
+        "Pauses the uploads of a topic with remote.storage.enable. New records stay on the brokers' disks until retention.ms or retention.bytes is reached.";
+    "remote.log.delete.on.disable" Kind::Bool, None, "false",
+        Bool(flag) => config { config.remote_log_delete_on_disable = flag },
+        "Whether the records in the object store are deleted when remote.storage.enable is false. By default they can be read until retention.ms or retention.bytes is reached.";
+    "remote.max.lag.ms" at_least(1), Milliseconds, "3600000",
+        Int(number) => config { config.remote_max_lag_ms = number },
+        "With remote.storage.enable, the time after the first record of a segment at which it is closed and uploaded. This limits how far the object store is behind, also for quiet partitions.";
+    "remote.storage.enable" Kind::Bool, None, "false",
+        Bool(flag) => config { config.remote_storage_enable = flag },
+        "Whether closed segments are uploaded to the brokers' object store. retention.ms and retention.bytes then apply to the store and the disk together. Not for compacted topics.";
     "retention.bytes" at_least(i64::MIN), Bytes, "-1",
         Int(number) => config { config.retention_bytes = unless_negative(number).map(|number| number as u64) },
         "The maximum size of a partition. When it is exceeded, the oldest segments are deleted. A negative value sets no limit.";

@@ -43,6 +43,12 @@ pub enum ConfigError {
         /// The limit.
         limit: i64,
     },
+    /// The topic would be compacted and have records in the object store.
+    #[error(
+        "a compacted topic cannot have records in the object store, because objects never change and old values would stay; \
+         set cleanup.policy=delete, or remote.storage.enable=false and remote.log.delete.on.disable=true first"
+    )]
+    CompactedInStore,
 }
 
 impl ConfigError {
@@ -51,6 +57,7 @@ impl ConfigError {
         match self {
             ConfigError::UnknownKey { key, .. } => key,
             ConfigError::IllegalValue { key, .. } | ConfigError::Conflict { key, .. } => key,
+            ConfigError::CompactedInStore => "cleanup.policy",
         }
     }
 

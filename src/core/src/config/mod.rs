@@ -17,6 +17,7 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
+use crate::metadata::features::{KAFKA_VALUES_LEVEL, TIER_LEVEL};
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
 
@@ -80,6 +81,36 @@ impl CleanupPolicy {
     }
 }
 
+/// `local.retention.ms` or `local.retention.bytes`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LocalLimit {
+    /// The limit of the whole partition.
+    AsTotal,
+    /// No limit.
+    Unlimited,
+    /// This limit. It is not negative.
+    Of(i64),
+}
+
+impl LocalLimit {
+    fn of(number: i64) -> LocalLimit {
+        match number {
+            0.. => LocalLimit::Of(number),
+            -1 => LocalLimit::Unlimited,
+            _ => LocalLimit::AsTotal,
+        }
+    }
+
+    /// The limit, if that of the whole partition is `total`. `None`: no limit.
+    pub fn or_total<T: TryFrom<i64>>(self, total: Option<T>) -> Option<T> {
+        match self {
+            LocalLimit::AsTotal => total,
+            LocalLimit::Unlimited => None,
+            LocalLimit::Of(limit) => limit.try_into().ok(),
+        }
+    }
+}
+
 /// The complete configuration of a topic: each key has the topic's value or its default. The catalogue
 /// describes the keys. `None` means "no limit" or "never", as in Kafka. Times are in milliseconds, sizes in
 /// bytes.
@@ -99,6 +130,10 @@ pub struct TopicConfig {
     pub flush_ms: Option<i64>,
     /// `index.interval.bytes`. Default 4096.
     pub index_interval_bytes: u64,
+    /// `local.retention.bytes`. Default: as `retention.bytes`.
+    pub local_retention_bytes: LocalLimit,
+    /// `local.retention.ms`. Default: as `retention.ms`.
+    pub local_retention_ms: LocalLimit,
     /// `max.compaction.lag.ms`. Default `None`.
     pub max_compaction_lag_ms: Option<i64>,
     /// `max.message.bytes`: the maximum size of a batch as it is sent. Default 1,048,588.
@@ -117,6 +152,14 @@ pub struct TopicConfig {
     pub min_insync_replicas: usize,
     /// `preallocate`. Default false.
     pub preallocate: bool,
+    /// `remote.log.copy.disable`. Default false.
+    pub remote_log_copy_disable: bool,
+    /// `remote.log.delete.on.disable`. Default false.
+    pub remote_log_delete_on_disable: bool,
+    /// `remote.max.lag.ms`. Default one hour.
+    pub remote_max_lag_ms: i64,
+    /// `remote.storage.enable`. Default false.
+    pub remote_storage_enable: bool,
     /// `retention.bytes`: the maximum size of a partition. Default `None`.
     pub retention_bytes: Option<u64>,
     /// `retention.ms`. Default 7 days.
@@ -151,6 +194,8 @@ impl Default for TopicConfig {
             flush_messages: None,
             flush_ms: None,
             index_interval_bytes: 4096,
+            local_retention_bytes: LocalLimit::AsTotal,
+            local_retention_ms: LocalLimit::AsTotal,
             max_compaction_lag_ms: None,
             max_message_bytes: 1_048_588,
             message_timestamp_after_max_ms: Some(HOUR_MS),
@@ -160,6 +205,10 @@ impl Default for TopicConfig {
             min_compaction_lag_ms: 0,
             min_insync_replicas: 1,
             preallocate: false,
+            remote_log_copy_disable: false,
+            remote_log_delete_on_disable: false,
+            remote_max_lag_ms: HOUR_MS,
+            remote_storage_enable: false,
             retention_bytes: None,
             retention_ms: Some(7 * DAY_MS),
             segment_bytes: 1 << 30,
@@ -199,7 +248,28 @@ impl TopicConfig {
         config
     }
 
+    fn check_remote_storage(&self) -> Result<(), ConfigError> {
+        if self.cleanup_policy.compact {
+            return Err(ConfigError::CompactedInStore);
+        }
+        let bytes = self.retention_bytes.and_then(|bytes| i64::try_from(bytes).ok());
+        for (key, local, limit_key, total) in [
+            ("local.retention.ms", self.local_retention_ms, "retention.ms", self.retention_ms),
+            ("local.retention.bytes", self.local_retention_bytes, "retention.bytes", bytes),
+        ] {
+            if let (LocalLimit::Of(value), Some(limit)) = (local, total)
+                && value > limit
+            {
+                return Err(ConfigError::Conflict { key, value, limit_key, limit });
+            }
+        }
+        Ok(())
+    }
+
     fn check_conflicts(&self) -> Result<(), ConfigError> {
+        if self.remote_storage_enable {
+            self.check_remote_storage()?;
+        }
         match self.max_compaction_lag_ms {
             Some(limit) if self.min_compaction_lag_ms > limit => Err(ConfigError::Conflict {
                 key: "min.compaction.lag.ms",
@@ -219,17 +289,28 @@ pub fn normalize(key: &str, given: &str) -> Result<String, ConfigError> {
     key.kind.parse(key.name, key.unit, given).map(|value| value.to_string())
 }
 
-/// Whether programs below [`KAFKA_VALUES_LEVEL`](crate::metadata::features::KAFKA_VALUES_LEVEL) refuse this
-/// normalized setting.
-pub fn needs_kafka_values(key: &str, value: &str) -> bool {
+/// The first feature level whose programs all accept this normalized setting.
+pub fn level_of(key: &str, value: &str) -> u16 {
     let is_outside = |min, max| value.parse::<i64>().is_ok_and(|number| !(min..=max).contains(&number));
-    match key {
+    let is_value_of_kafka = match key {
+        "remote.storage.enable" if value == "true" => return TIER_LEVEL,
         "cleanup.policy" => value.is_empty(),
         "max.message.bytes" => is_outside(68, catalogue::MAX_MESSAGE_BYTES),
         "min.insync.replicas" => is_outside(1, MAX_REPLICATION_FACTOR as i64),
         "retention.bytes" => is_outside(-1, i64::MAX),
         "segment.index.bytes" => is_outside(catalogue::MIN_INDEX_BYTES, i64::MAX),
-        _ => WITHOUT_EFFECT.iter().any(|one| one.name == key),
+        _ => false,
+    };
+    if is_value_of_kafka { KAFKA_VALUES_LEVEL } else { level_of_key(key) }
+}
+
+/// The first feature level whose programs all know this key.
+pub fn level_of_key(key: &str) -> u16 {
+    match key {
+        "remote.max.lag.ms" => TIER_LEVEL,
+        _ if key.starts_with("remote.") || key.starts_with("local.") => KAFKA_VALUES_LEVEL,
+        _ if WITHOUT_EFFECT.iter().any(|one| one.name == key) => KAFKA_VALUES_LEVEL,
+        _ => 1,
     }
 }
 

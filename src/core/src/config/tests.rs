@@ -19,7 +19,7 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 24);
+    assert_eq!(CATALOGUE.len(), 30);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn values_at_the_limits_are_accepted_and_others_refused() {
         ("compression.gzip.level", "-1", "0"),
         ("leader.replication.throttled.replicas", "0:1, 1:2", "0"),
         ("message.format.version", "2.8-IV1", "new"),
-        ("remote.storage.enable", "FALSE", "true"),
+        ("remote.storage.enable", "FALSE", "on"),
         ("retention.ms", "-1", "-2"),
         ("retention.ms", "9223372036854775807", "9223372036854775808"),
         ("min.insync.replicas", "1", "0"),
@@ -221,7 +221,7 @@ fn describe_marks_the_settings_of_the_topic() {
 fn s04_no_setting_names_a_file_an_address_or_a_command() {
     for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         match key.kind {
-            Kind::False | Kind::Replicas | Kind::Version => assert!(normalize(key.name, "/bin/sh").is_err()),
+            Kind::Replicas | Kind::Version => assert!(normalize(key.name, "/bin/sh").is_err()),
             Kind::Int { .. } | Kind::Ratio | Kind::Bool | Kind::CleanupPolicy => {}
             Kind::Choice(words) => assert!(!words.is_empty(), "{}", key.name),
         }
@@ -233,6 +233,7 @@ fn a_size_beyond_what_the_log_can_use_counts_as_its_limit() {
     let given = overrides(&[("max.message.bytes", "2147483647"), ("segment.index.bytes", "4")]);
     let config = TopicConfig::resolve(&given).unwrap();
     assert_eq!((config.max_message_bytes, config.segment_index_bytes), (64 << 20, 12));
-    assert!(given.iter().all(|(key, value)| needs_kafka_values(key, value)));
-    assert!(CATALOGUE.iter().all(|key| !needs_kafka_values(key.name, key.default)));
+    assert!(given.iter().all(|(key, value)| level_of(key, value) == KAFKA_VALUES_LEVEL));
+    assert!(CATALOGUE.iter().all(|key| level_of(key.name, key.default) == level_of_key(key.name)));
+    assert_eq!(CATALOGUE.iter().filter(|key| level_of_key(key.name) == 1).count(), 24);
 }

@@ -60,8 +60,6 @@ pub enum Kind {
     Choice(&'static [&'static str]),
     /// `cleanup.policy`: a list with `compact`, `delete`, both or neither.
     CleanupPolicy,
-    /// Only `false`, for a feature that does not exist.
-    False,
     /// `*`, or a list of `PARTITION:BROKER`.
     Replicas,
     /// A version of Kafka, such as `3.0-IV1`.
@@ -130,7 +128,6 @@ impl Kind {
             Kind::Bool => "\"true\" or \"false\"".to_owned(),
             Kind::Choice(words) => format!("one of {}", words.join(", ")),
             Kind::CleanupPolicy => "a list of compact, delete".to_owned(),
-            Kind::False => "\"false\"".to_owned(),
             Kind::Replicas => "\"*\" or a list of PARTITION:BROKER".to_owned(),
             Kind::Version => "a version, such as 3.0-IV1".to_owned(),
         })
@@ -153,8 +150,8 @@ impl Kind {
                 })
             }
             Kind::Bool if text.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
-            Kind::Bool | Kind::False if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
-            Kind::Bool | Kind::False => None,
+            Kind::Bool if text.eq_ignore_ascii_case("false") => Some(Value::Bool(false)),
+            Kind::Bool => None,
             Kind::Choice(words) => words.iter().find(|word| **word == text).map(|word| Value::Word(word)),
             Kind::CleanupPolicy => cleanup_policy(text),
             Kind::Replicas => is_replica_list(text).then(|| Value::Text(text.to_owned())),

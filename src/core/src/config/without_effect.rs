@@ -6,7 +6,7 @@ use super::value::{Kind, Unit};
 
 const CODEC: &str = "Has no effect: the broker compresses with the codec's default level.";
 const THROTTLE: &str = "Has no effect: the brokers' own limit applies to all moves of replicas.";
-const TIERS: &str = "Has no effect: there is no tiered storage.";
+const TIERS: &str = "Has no effect: a segment is uploaded as soon as it is closed.";
 const OTHER: &str = "Has no effect; exists for compatibility with Kafka's tools.";
 
 const fn key(name: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> ConfigKey {
@@ -25,15 +25,10 @@ pub static WITHOUT_EFFECT: &[ConfigKey] = &[
     key("errors.deadletterqueue.group.enable", Kind::Bool, "false", OTHER),
     key("follower.replication.throttled.replicas", Kind::Replicas, "", THROTTLE),
     key("leader.replication.throttled.replicas", Kind::Replicas, "", THROTTLE),
-    key("local.retention.bytes", at_least(-2), "-2", TIERS),
-    key("local.retention.ms", at_least(-2), "-2", TIERS),
     key("max.decompressed.message.bytes", between(1, MAX_I32 - 8), "2147483639", OTHER),
     key("message.downconversion.enable", Kind::Bool, "true", OTHER),
     key("message.format.version", Kind::Version, "3.0-IV1", OTHER),
     key("message.timestamp.difference.max.ms", at_least(0), "9223372036854775807", OTHER),
     key("remote.copy.lag.bytes", at_least(-1), "-1", TIERS),
     key("remote.copy.lag.ms", at_least(-1), "0", TIERS),
-    key("remote.log.copy.disable", Kind::Bool, "false", TIERS),
-    key("remote.log.delete.on.disable", Kind::Bool, "false", TIERS),
-    key("remote.storage.enable", Kind::False, "false", TIERS),
 ];

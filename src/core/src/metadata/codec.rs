@@ -15,7 +15,7 @@ use crate::{ClusterId, MetadataVersion, NodeId, TopicId, TopicName, TopicPartiti
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The first byte of an encoded command.
@@ -171,6 +171,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             recovered: image.recovered,
             access: image.access.to_stored(),
             owners_key: image.owners_key,
+            to_purge: &image.to_purge,
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
@@ -247,6 +248,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         recovered: stored.recovered,
         access: AccessImage::from_stored(stored.access),
         owners_key: stored.owners_key,
+        to_purge: Arc::new(stored.to_purge),
     };
     invariants::check(&image)?;
     Ok(image)
@@ -275,6 +277,8 @@ struct StoredImage {
     access: StoredAccess,
     #[serde(default)]
     owners_key: Option<[u8; 16]>,
+    #[serde(default)]
+    to_purge: BTreeSet<TopicId>,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -303,6 +307,8 @@ struct LastFields<'a> {
     access: StoredAccess,
     #[serde(skip_serializing_if = "Option::is_none")]
     owners_key: Option<[u8; 16]>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    to_purge: &'a BTreeSet<TopicId>,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {

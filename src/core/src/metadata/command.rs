@@ -3,6 +3,7 @@
 
 use super::history::LeadershipId;
 use super::image::Endpoint;
+use super::tier::TierChange;
 use crate::access::{AccessChange, AccessRestore};
 use crate::config::Overrides;
 use crate::{
@@ -77,6 +78,8 @@ pub enum Command {
     RestoreAccess(AccessRestore),
     /// Leaves this many producer ids unused. The proposer draws the number.
     SkipProducerIds(i64),
+    /// Changes what is known about the records in the object store.
+    Tier(TierChange),
 }
 
 /// See [`Command::InitCluster`].

@@ -60,6 +60,9 @@ pub const KAFKA_VALUES_LEVEL: u16 = 12;
 /// The first feature level at which producer ids differ from those of other clusters and histories.
 pub const DISTINCT_PRODUCER_IDS_LEVEL: u16 = 13;
 
+/// The first feature level at which topics can keep records in an object store.
+pub const TIER_LEVEL: u16 = 14;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -76,6 +79,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "transactions of Kafka's older protocol keep their own outcome if a marker is lost",
     "all of Kafka's values of topic settings; long ids, negative offsets and groups with both protocols on Kafka's port",
     "producer ids differ from those of other clusters, and of a cluster's lost history",
+    "topics can keep their old records in an object store",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -176,6 +180,7 @@ impl Command {
             }
             Command::ChangeAccess(_) => ACCESS_LEVEL,
             Command::SkipProducerIds(_) => DISTINCT_PRODUCER_IDS_LEVEL,
+            Command::Tier(_) => TIER_LEVEL,
             Command::RestoreAccess(_) => ACCESS_RESTORE_LEVEL,
             // This command comes before the level that it sets. The proposer has checked that every process
             // supports that level.

@@ -121,6 +121,11 @@ impl MetadataImage {
         self.recovered > MetadataVersion(0)
     }
 
+    /// The version at which the last recovery began; 0 if there was none.
+    pub fn recovered_at(&self) -> MetadataVersion {
+        self.recovered
+    }
+
     /// The last version of a leadership.
     fn end_of(&self, id: LeadershipId) -> Option<MetadataVersion> {
         let at = self.leaderships.iter().rposition(|leadership| leadership.id == id)?;

@@ -14,7 +14,7 @@ use crate::{
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The newest feature level that this program supports. A feature level guards new commands and changes to
 /// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
 /// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 13;
+pub const FEATURE_LEVEL: u16 = 14;
 
 /// The address of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -170,6 +170,13 @@ impl TopicImage {
         self.partitions.first().map_or(0, |partition| partition.target_replicas().count())
     }
 
+    /// Whether the topic uploads its records to the object store, or has done so.
+    pub fn uses_store(&self) -> bool {
+        // A topic whose settings have never changed needs no look at its partitions.
+        self.config.remote_storage_enable
+            || (self.configured > MetadataVersion(0) && self.partitions.iter().any(|one| one.tier.is_some()))
+    }
+
     /// The number of replicas of this partition that must be in sync for acks=all.
     pub fn min_insync(&self, partition: &PartitionImage) -> usize {
         partition.min_insync(self.config.min_insync_replicas)
@@ -196,6 +203,7 @@ pub struct MetadataImage {
     pub(super) recovered: MetadataVersion,
     pub(super) access: AccessImage,
     pub(super) owners_key: Option<[u8; 16]>,
+    pub(super) to_purge: Arc<BTreeSet<TopicId>>,
 }
 
 impl MetadataImage {
@@ -227,6 +235,11 @@ impl MetadataImage {
     /// The secret with which brokers bind producer ids to their owners. `None` below feature level 8.
     pub fn owners_key(&self) -> Option<&[u8; 16]> {
         self.owners_key.as_ref()
+    }
+
+    /// The deleted topics that may still have objects in the store.
+    pub fn topics_to_purge(&self) -> &BTreeSet<TopicId> {
+        &self.to_purge
     }
 
     /// The endpoints of the controllers, ordered by id.

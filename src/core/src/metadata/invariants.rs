@@ -142,8 +142,21 @@ fn check_topic(image: &MetadataImage, topic: &TopicImage) -> Result<(), Violatio
 }
 
 fn check_partition(image: &MetadataImage, partition: &PartitionImage) -> Result<(), Violation> {
-    let PartitionImage { leader, leader_epoch, partition_epoch, replicas, isr, elr, adding, removing, lost } =
-        partition;
+    let PartitionImage {
+        leader,
+        leader_epoch,
+        partition_epoch,
+        replicas,
+        isr,
+        elr,
+        adding,
+        removing,
+        lost,
+        tier,
+    } = partition;
+    if let Some(tier) = tier {
+        ensure!(tier.start.get() >= 0 && tier.start <= tier.end, "the object store has {tier:?}");
+    }
     // During a reassignment the list holds the old and the new replicas, so it can be twice as long.
     for count in [partition.target_replicas().count(), partition.settled_replicas().count()] {
         ensure!((1..=MAX_REPLICATION_FACTOR).contains(&count), "{count} replicas");

@@ -58,3 +58,6 @@ pub const MAX_COORDINATORS: usize = 1_000;
 pub(super) const fn sizes_at(feature_level: u16) -> (usize, usize) {
     if feature_level >= LARGE_CLUSTERS_LEVEL { (MAX_TOPICS, MAX_PARTITIONS) } else { (20_000, 100_000) }
 }
+
+/// The most deleted topics whose objects wait for their deletion. The objects of further ones stay in the store.
+pub const MAX_TOPICS_TO_PURGE: usize = 200_000;

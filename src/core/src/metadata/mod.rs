@@ -28,6 +28,7 @@ pub mod shards;
 pub mod successors;
 #[cfg(test)]
 mod tests;
+pub mod tier;
 
 pub use apply::{apply, dry_run};
 pub use command::{Command, Refusal, Response};

@@ -1,5 +1,6 @@
 //! The metadata of one partition.
 
+use super::tier::TierState;
 use crate::replication::effective_min_insync;
 use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,9 @@ pub struct PartitionImage {
     /// starts an unclean election.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
+    /// The records in the object store. `None` if the partition has never used it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier: Option<Box<TierState>>,
 }
 
 impl PartitionImage {

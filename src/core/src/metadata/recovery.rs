@@ -84,7 +84,10 @@ pub fn choose(
         ReplicaState::Log { last_epoch, log_end, .. } => Some((*last_epoch, *log_end, Reverse(place), *id)),
         ReplicaState::Nothing => None,
     });
-    if let Some((.., best)) = logs.max() {
+    // A log without records has no last epoch. But all records before its end were committed.
+    let empty = logs.clone().filter(|(last_epoch, ..)| *last_epoch == LeaderEpoch::NONE);
+    let committed = empty.map(|(_, log_end, ..)| log_end).max();
+    if let Some((.., best)) = logs.filter(|(_, log_end, ..)| Some(*log_end) >= committed).max() {
         return match silent.is_empty() || enough || unclean {
             true if active(best) => Choice::Lead(best, epoch),
             true => Choice::WaitFor(vec![best]),

@@ -17,7 +17,9 @@ use kafka_wire::{
 use kafka_wire_core::StrBytes;
 use std::collections::HashSet;
 use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::{CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, Overrides, WITHOUT_EFFECT, normalize};
+use thalweg_core::config::{
+    CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, Overrides, WITHOUT_EFFECT, level_of_key, normalize,
+};
 use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
 use thalweg_proto::{ApiError, v1};
 
@@ -67,7 +69,9 @@ pub(super) fn to_set<'a>(
     let mut set = given.collect::<Result<Overrides, ApiError>>()?;
     if call.operations.feature_level() < KAFKA_VALUES_LEVEL {
         // These keys cannot be stored yet. Their defaults ask for what Thalweg does anyway.
-        for key in WITHOUT_EFFECT {
+        for key in
+            CATALOGUE.iter().chain(WITHOUT_EFFECT).filter(|key| level_of_key(key.name) == KAFKA_VALUES_LEVEL)
+        {
             if set
                 .get(key.name)
                 .is_some_and(|value| normalize(key.name, value).is_ok_and(|value| value == key.default))
@@ -95,14 +99,15 @@ async fn of_topic(call: &Call, topic: &str) -> Result<Overrides, ApiError> {
 pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
     let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT);
     // Kafka refuses these if a tool copies the defaults to it.
-    let is_unknown_to_kafka = |name| name == "write.caching" || OF_KAFKA_3.contains(&name);
+    let is_unknown_to_kafka =
+        |name| matches!(name, "write.caching" | "remote.max.lag.ms") || OF_KAFKA_3.contains(&name);
     let keys = keys.filter(|key| set.contains_key(key.name) || !is_unknown_to_kafka(key.name));
     Vec::from_iter(keys.map(|key| {
         let config_type = match key.kind {
             Kind::Int { max, .. } if i32::try_from(max).is_ok() => INT,
             Kind::Int { .. } => LONG,
             Kind::Ratio => DOUBLE,
-            Kind::Bool | Kind::False => BOOLEAN,
+            Kind::Bool => BOOLEAN,
             Kind::CleanupPolicy | Kind::Replicas => LIST,
             Kind::Choice(_) | Kind::Version => STRING,
         };

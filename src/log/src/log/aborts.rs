@@ -20,7 +20,7 @@ pub(crate) struct Aborted {
 }
 
 impl Aborted {
-    fn new(mut transactions: Vec<AbortedTransaction>) -> Aborted {
+    pub(super) fn new(mut transactions: Vec<AbortedTransaction>) -> Aborted {
         transactions.sort_unstable_by_key(|aborted| (aborted.producer_id, aborted.last_offset));
         Aborted { transactions }
     }

@@ -228,6 +228,11 @@ impl Log {
         self.damage().keys().next().copied()
     }
 
+    /// Forgets the damage of segments that were removed.
+    pub(super) fn forget_damage_below(&self, first: Offset) {
+        self.damage().retain(|base, _| *base >= first);
+    }
+
     pub(super) fn is_damaged_at(&self, base: Offset) -> bool {
         self.damage().contains_key(&base)
     }

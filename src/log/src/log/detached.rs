@@ -35,6 +35,7 @@ impl Log {
         if count > 0 {
             self.log_start.fetch_max(first.get(), Ordering::AcqRel);
             self.set_segments(kept);
+            self.forget_damage_below(first);
             self.detached().extend(detached);
         }
         let unsynced = appender.unsynced.extract_if(.., |segment| segment.base() < first);

@@ -37,6 +37,7 @@ mod segment_list;
 mod summaries;
 mod truncate;
 mod undecided;
+mod uploads;
 
 pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
@@ -50,6 +51,7 @@ pub(crate) use open::OpenLog;
 pub use open::RecoveryReport;
 pub use read::{LogRead, MAX_READ_BYTES, ReadBound};
 pub use read_tail::{TailRead, TailReader};
+pub use uploads::NextUpload;
 
 use crate::committer::FlushListener;
 use crate::config::LogConfig;
@@ -136,6 +138,7 @@ pub struct Log {
     listener: RwLock<Option<Weak<dyn FlushListener>>>,
     report: RecoveryReport,
     cut: cut::CutRecords,
+    uploads: uploads::Uploads,
 }
 
 /// State that only one append at a time may use.
@@ -228,7 +231,7 @@ impl Log {
         self.volume.path.clone()
     }
 
-    /// The first readable offset.
+    /// The first readable offset on this disk.
     pub fn log_start_offset(&self) -> Offset {
         Offset(self.log_start.load(Ordering::Acquire))
     }

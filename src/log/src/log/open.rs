@@ -290,6 +290,7 @@ fn assemble(
         listener: RwLock::new(None),
         report,
         cut: Default::default(),
+        uploads: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);
     if was_compacted {

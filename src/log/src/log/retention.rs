@@ -1,7 +1,7 @@
 //! Deletes old records: retention by age and size, and delete-records. Never passes the high watermark.
 
 use super::{Appender, Lifecycle, Log, summaries};
-use crate::config::LogConfig;
+use crate::config::{LogConfig, RetentionLimits};
 use crate::error::{ReadError, StorageError};
 use crate::segment::Segment;
 use std::sync::atomic::Ordering;
@@ -78,7 +78,8 @@ impl Log {
             if appender.active.size() > 0 && self.is_idle(&appender, &config, now) {
                 self.try_roll(&mut appender, &config);
             }
-            let mut count = self.beyond_retention(&config, moment)?;
+            let limits = config.local_retention.unwrap_or(config.total_retention());
+            let mut count = self.beyond_retention(limits, self.kept_from(), moment)?;
             // If all segments are expired, the active one must be closed first. If the disk has no space for
             // a new segment, at least the others are removed.
             if count == self.segment_count() && !self.try_roll(&mut appender, &config) {
@@ -138,28 +139,27 @@ impl Log {
         segments.iter().filter(rewrite).count() == segments.len()
     }
 
-    /// How many of the oldest segments may be removed.
-    fn beyond_retention(&self, config: &LogConfig, now: Moment) -> Result<usize, ReadError> {
+    /// How many of the oldest segments exceed the limits, and have no record from `kept_from` on.
+    pub(super) fn beyond_retention(
+        &self,
+        limits: RetentionLimits,
+        kept_from: Offset,
+        now: Moment,
+    ) -> Result<usize, ReadError> {
         let segments = self.segments();
         let (log_start, high_watermark) = (self.log_start_offset(), self.high_watermark());
-        let mut excess = match config.retention_bytes {
-            Some(limit) if config.cleanup_delete => self.size_bytes().saturating_sub(limit),
-            _ => 0,
-        };
+        let mut excess = limits.bytes.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut count = 0;
         for (i, segment) in segments.iter().enumerate() {
             let is_active = i + 1 == segments.len();
             let end = if is_active { self.log_end_offset() } else { segments[i + 1].base() };
             // An empty segment that stands for a missing one is as old as the next segment.
             let Some(dated) = segments[i..].iter().find(|segment| segment.size() > 0) else { break };
-            if end > high_watermark {
+            if end > high_watermark.min(kept_from) {
                 break;
             }
             let hidden = end <= log_start && !is_active;
-            let expired = match config.retention_ms {
-                Some(limit) if config.cleanup_delete => is_expired(dated, now, limit)?,
-                _ => false,
-            };
+            let expired = limits.millis.map_or(Ok(false), |limit| is_expired(dated, now, limit))?;
             let surplus = !is_active && excess > 0 && excess >= segment.size();
             if !(hidden || expired || surplus) {
                 break;

@@ -3,9 +3,9 @@
 use super::producers::Unread;
 use super::{Appender, Lifecycle, Log, LogMode, producers};
 use crate::error::{ReadError, StorageError};
-use crate::producer_state::ProducerStates;
+use crate::producer_state::{ProducerStates, encode_snapshot, snapshot_file_name};
 use crate::segment::Segment;
-use crate::state_file::StateFileError;
+use crate::state_file::{self, StateFileError};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use thalweg_core::{LeaderEpoch, Offset};
@@ -101,7 +101,29 @@ impl Log {
 
     fn start_over(&self, offset: Offset, epoch: LeaderEpoch) -> Result<Offset, ReadError> {
         let prepare = |appender: &mut Appender| self.prepare_empty(appender, offset);
-        self.rewrite(epoch, prepare, |appender, new| self.empty(appender, offset, new))
+        self.rewrite(epoch, prepare, |appender, new| self.empty(appender, offset, new, Offset(i64::MAX)))
+    }
+
+    /// Like [`Log::truncate_fully_and_start_at`], with the state that the producers had at `offset`: the result of
+    /// [`Log::producers_at`] on any replica, or no bytes for no producers.
+    pub fn start_with_producers(
+        &self,
+        offset: Offset,
+        snapshot: &[u8],
+        epoch: LeaderEpoch,
+    ) -> Result<Offset, ReadError> {
+        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let prepare = |appender: &mut Appender| {
+            // First, so that no crash leaves the new log without it.
+            let (path, none) = (self.location.dir.join(snapshot_file_name(offset)), encode_snapshot(&[]));
+            let bytes = if snapshot.is_empty() { &none } else { snapshot };
+            state_file::replace(&*self.location.storage, &path, bytes).map_err(StorageError::from)?;
+            self.prepare_empty(appender, offset)
+        };
+        self.rewrite(epoch, prepare, |appender, new| {
+            self.empty(appender, offset, new, offset)?;
+            self.reload_producers(appender, offset).map(|()| offset)
+        })
     }
 
     /// Changes written data while readers are warned by an odd generation. `prepare` runs first and may fail
@@ -224,11 +246,13 @@ impl Log {
         Ok(new)
     }
 
+    /// Replaces all segments. Deletes the producers' snapshots before `first_snapshot`.
     fn empty(
         &self,
         appender: &mut Appender,
         offset: Offset,
         new: Option<Arc<Segment>>,
+        first_snapshot: Offset,
     ) -> Result<Offset, ReadError> {
         let segments = self.segments();
         // Delete from the end, so that a crash leaves a shorter log and never a gap.
@@ -240,6 +264,7 @@ impl Log {
             None => self.create_segment(offset, &self.config())?,
         };
         self.set_segments(vec![Arc::clone(&new)]);
+        self.forget_damage_below(Offset(i64::MAX));
         appender.active = new;
         appender.active_since = appender.now;
         appender.unsynced.clear();
@@ -250,8 +275,7 @@ impl Log {
             at.store(offset.get(), Ordering::Release);
         }
         let (storage, dir) = (&*self.location.storage, &self.location.dir);
-        ProducerStates::delete_snapshots_before(storage, dir, Offset(i64::MAX))
-            .map_err(StorageError::from)?;
+        ProducerStates::delete_snapshots_before(storage, dir, first_snapshot).map_err(StorageError::from)?;
         appender.producers = ProducerStates::new(offset);
         self.undecided.reset(None, &[]);
         self.undecided.note_restored(&appender.producers, offset);

@@ -339,11 +339,13 @@ impl ProducerStates {
     /// A snapshot of the present state. `None` if the log did not continue since the last snapshot. Create it
     /// under the log's lock, write it without the lock, and then call [`ProducerStates::snapshot_written`].
     pub fn snapshot(&self) -> Option<Snapshot> {
-        (self.map_end > self.snapshot_end && !self.is_incomplete).then(|| {
-            let entries: Vec<_> =
-                self.producers.values().map(|entry| entry.to_snapshot(self.may_lack_marker(entry))).collect();
-            Snapshot::new(self.map_end, entries)
-        })
+        (self.map_end > self.snapshot_end && !self.is_incomplete).then(|| self.encode())
+    }
+
+    /// The snapshot of the present state, also if it was written before.
+    pub(crate) fn encode(&self) -> Snapshot {
+        let entries = self.producers.values().map(|entry| entry.to_snapshot(self.may_lack_marker(entry)));
+        Snapshot::new(self.map_end, entries.collect())
     }
 
     /// Notes that a snapshot is on disk.

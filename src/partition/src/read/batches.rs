@@ -77,39 +77,66 @@ impl Batches {
     }
 }
 
-/// Calls `read_log` with the next offset until it has records for the reader, or nothing more.
+/// Calls `read_log` with the next offset until it has records for the reader, or nothing more. `log_start` is the first
+/// offset of the partition.
+pub(super) fn collect<E>(
+    wanted: Read,
+    log_start: Offset,
+    read_log: impl Fn(Offset) -> Result<LogRead, E>,
+) -> Result<Batches, E> {
+    let mut collector = Collector::new(wanted, log_start);
+    loop {
+        if let Some(batches) = collector.add(read_log(collector.at)?) {
+            return Ok(batches);
+        }
+    }
+}
+
+/// Makes [`Batches`] from reads of a log.
 ///
 /// A reader of stored batches gets none without records, because some of Kafka's clients stop at them or go back.
 /// It gets one only if there is nothing else. Then the other clients need it to reach the end.
-pub(super) fn collect<E>(
-    Read { from, bound, .. }: Read,
-    read_log: impl Fn(Offset) -> Result<LogRead, E>,
-) -> Result<Batches, E> {
-    let (mut at, mut last_epoch, mut last_empty, mut reads) = (from, LeaderEpoch::NONE, None, 0);
-    let (read, is_cut, mut pieces) = loop {
-        let mut read = read_log(at)?;
-        let is_cut = cut_at_lost_marker(&mut read);
-        let pieces = match bound.hides() {
-            true => Vec::from_iter(Some(std::mem::take(&mut read.data)).filter(|data| !data.is_empty())),
-            false => without_empty_batches(&read.data, &mut last_empty),
-        };
-        (last_epoch, reads) = (last_epoch.max(read.last_epoch), reads + 1);
-        if !pieces.is_empty() || read.next_offset == at || reads == MAX_EMPTY_READS {
-            break (read, is_cut, pieces);
-        }
-        at = read.next_offset;
-    };
-    let LogRead { high_watermark, last_stable_offset, log_start_offset, next_offset, .. } = read;
-    let ends = Ends { high_watermark, last_stable_offset, log_start_offset };
-    let readable_end = ends.readable(bound.is_stable());
-    let records = pieces.iter().map(|piece| count_records(piece)).sum();
-    if pieces.is_empty() && (next_offset >= readable_end || reads == MAX_EMPTY_READS) {
-        pieces.extend(last_empty.map(compressed_empty_batch));
+pub(crate) struct Collector {
+    /// Where the next read begins.
+    pub at: Offset,
+    bound: ReadBound,
+    log_start: Offset,
+    last_epoch: LeaderEpoch,
+    last_empty: Option<BatchHeader>,
+    reads: usize,
+}
+
+impl Collector {
+    pub fn new(Read { from, bound, .. }: Read, log_start: Offset) -> Collector {
+        Collector { at: from, bound, log_start, last_epoch: LeaderEpoch::NONE, last_empty: None, reads: 0 }
     }
-    // A later read of this answer would not notice that the marker of such a transaction is missing.
-    let must_end = is_cut || read.aborted.iter().any(|aborted| aborted.last_offset >= next_offset);
-    let aborted = read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
-    Ok(Batches { pieces, records, next_offset, last_epoch, ends, readable_end, aborted, must_end })
+
+    /// Takes the next read. `None` if another one is needed.
+    pub fn add(&mut self, mut read: LogRead) -> Option<Batches> {
+        let is_cut = cut_at_lost_marker(&mut read);
+        let mut pieces = match self.bound.hides() {
+            true => Vec::from_iter(Some(std::mem::take(&mut read.data)).filter(|data| !data.is_empty())),
+            false => without_empty_batches(&read.data, &mut self.last_empty),
+        };
+        (self.last_epoch, self.reads) = (self.last_epoch.max(read.last_epoch), self.reads + 1);
+        let LogRead { high_watermark, last_stable_offset, next_offset, .. } = read;
+        if pieces.is_empty() && next_offset != self.at && self.reads < MAX_EMPTY_READS {
+            self.at = next_offset;
+            return None;
+        }
+        let ends = Ends { high_watermark, last_stable_offset, log_start_offset: self.log_start };
+        let readable_end = ends.readable(self.bound.is_stable());
+        let records = pieces.iter().map(|piece| count_records(piece)).sum();
+        if pieces.is_empty() && (next_offset >= readable_end || self.reads == MAX_EMPTY_READS) {
+            pieces.extend(self.last_empty.map(compressed_empty_batch));
+        }
+        // A later read of this answer would not notice that the marker of such a transaction is missing.
+        let must_end = is_cut || read.aborted.iter().any(|aborted| aborted.last_offset >= next_offset);
+        let aborted =
+            read.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset)).collect();
+        let last_epoch = self.last_epoch;
+        Some(Batches { pieces, records, next_offset, last_epoch, ends, readable_end, aborted, must_end })
+    }
 }
 
 /// Counts the records of whole batches by their headers.

@@ -25,11 +25,11 @@ pub fn check(partition: &Partition, offset: Offset, last_epoch: Option<i32>) -> 
         return Ok(());
     }
     let log = partition.log();
-    let Some((_, end)) = log.epoch_end_offset(last) else { return Ok(()) };
-    let parted_at = end.max(log.log_start_offset());
+    let Some((_, end)) = partition.epoch_end_offset(last) else { return Ok(()) };
+    let parted_at = end.max(partition.log_start());
     // In a later epoch, this broker may have truncated its log.
     if parted_at >= offset || partition.role().leader_epoch != own {
         return Ok(());
     }
-    Err(errors::log_diverged(offset, log.log_start_offset(), log.high_watermark(), parted_at))
+    Err(errors::log_diverged(offset, partition.log_start(), log.high_watermark(), parted_at))
 }

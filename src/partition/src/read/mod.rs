@@ -1,7 +1,9 @@
 //! Reads a partition's stored batches for consumers, whatever the protocol is in which they are sent.
 
 mod batches;
+pub mod by_time;
 pub mod divergence;
+pub(crate) mod remote;
 
 pub use batches::Batches;
 
@@ -11,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use thalweg_core::Offset;
 use thalweg_core::stored_read::Ends;
-use thalweg_log::ReadBound;
+use thalweg_log::{ReadBound, ReadError};
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
 use tokio::sync::oneshot;
@@ -41,25 +43,46 @@ pub struct ReadLimits {
 }
 
 /// Reads batches and checks their checksums. If they are in the page cache, this ends at once. Otherwise it waits
-/// for a `turn`, and reads on another thread. The result of `turn` is kept as long as that read holds memory.
+/// for a `turn`, and reads on another thread. The result of `turn` is kept as long as that read holds memory. Records
+/// before those on the disk come from the object store, which has its own memory.
 ///
-/// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`. Damaged batches are also a `STORAGE_ERROR`, and are then
-/// repaired from another replica.
+/// Errors: `OFFSET_OUT_OF_RANGE`, `STORAGE_ERROR`, and `OFFSET_NOT_AVAILABLE` if the store does not answer. Damaged
+/// batches are also a `STORAGE_ERROR`, and are then repaired from another replica.
 pub async fn read<F: Future<Output: Send + 'static>>(
     partition: &Arc<Partition>,
-    wanted: Read,
+    mut wanted: Read,
     turn: impl Fn() -> F,
 ) -> Result<Batches, ApiError> {
     let Read { bound, limits: ReadLimits { max_bytes, whole_first }, .. } = wanted;
     let read_cached = |at| partition.log().read_cached(at, max_bytes, bound, whole_first).ok_or(());
     loop {
-        if let Ok(batches) = batches::collect(wanted, read_cached) {
+        let log_start = partition.log_start();
+        if wanted.from < log_start {
+            return Err(remote::out_of_range(partition, wanted.from));
+        }
+        if !is_local(partition, wanted.from) {
+            let batches = remote::read(partition, wanted).await?;
+            if !batches.pieces.is_empty() || !batches.has_more() || !is_local(partition, batches.next_offset)
+            {
+                return Ok(batches);
+            }
+            // The store has nothing more for this reader.
+            wanted.from = batches.next_offset;
+        }
+        if let Ok(batches) = batches::collect(wanted, log_start, read_cached) {
             return Ok(batches);
         }
-        if let Some(result) = read_from_disk(Arc::clone(partition), wanted, turn().await).await {
-            return result;
+        match read_from_disk(Arc::clone(partition), wanted, turn().await).await {
+            // Retention may have removed the segment meanwhile.
+            Some(result) if result.is_ok() || is_local(partition, wanted.from) => return result,
+            _ => {}
         }
     }
+}
+
+/// Whether a read at this offset needs no object store.
+pub fn is_local(partition: &Partition, offset: Offset) -> bool {
+    offset >= partition.log().log_start_offset()
 }
 
 /// `None` if this future was not polled in time, for example because a stream has no credit. The result is dropped
@@ -83,11 +106,15 @@ async fn read_from_disk(
     result.upgrade()?.lock().ok()?.take()
 }
 
-/// Like [`read`], for a thread that may wait for the disk.
-pub fn read_blocking(partition: &Partition, wanted: Read) -> Result<Batches, ApiError> {
+fn read_blocking(partition: &Partition, wanted: Read) -> Result<Batches, ApiError> {
     let (log, ReadLimits { max_bytes, whole_first }) = (partition.log(), wanted.limits);
-    batches::collect(wanted, |at| log.read(at, max_bytes, wanted.bound, whole_first))
-        .map_err(|error| errors::of_read(&error, log.high_watermark()))
+    let read = batches::collect(wanted, partition.log_start(), |at| {
+        log.read(at, max_bytes, wanted.bound, whole_first)
+    });
+    read.map_err(|error| match error {
+        ReadError::OffsetOutOfRange { requested, .. } => remote::out_of_range(partition, requested),
+        error => errors::of_read(&error, log.high_watermark()),
+    })
 }
 
 /// The offsets that the log has now.
@@ -95,7 +122,7 @@ pub fn ends(partition: &Partition) -> Ends {
     let log = partition.log();
     // In this order, the last stable offset is not above the high watermark.
     let (last_stable_offset, high_watermark) = (log.last_stable_offset(), log.high_watermark());
-    Ends { high_watermark, last_stable_offset, log_start_offset: log.log_start_offset() }
+    Ends { high_watermark, last_stable_offset, log_start_offset: partition.log_start() }
 }
 
 /// The end of what a reader with this bound may read now.

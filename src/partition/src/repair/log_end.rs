@@ -9,6 +9,7 @@ use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::Partition;
+use crate::tier::{reaches, start_at_tier};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +50,24 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
     }
     let epoch = role.leader_epoch;
     let mut copies = 0;
+    let tier = partition.tier_state();
     loop {
+        if let Some(tier) = tier.filter(|tier| !reaches(log, tier))
+            && let Err(error) =
+                start_at_tier(Arc::clone(&engine.replicas), Arc::clone(partition), epoch, tier.end).await
+        {
+            tracing::debug!(partition = %subject, %error, "the log cannot begin at the end of the object store yet");
+            let message = format!(
+                "{subject} has no leader: broker {me} lacks records that are in the object store, and cannot use the store"
+            );
+            engine.problems.set(
+                ProblemKind::WaitingPartition,
+                &subject,
+                message,
+                "see docs/runbooks/object-store.md",
+            );
+            return false;
+        }
         let own = end_of(log);
         let others = other_replicas::others(engine, partition);
         let ask = |id: BrokerId| async move {
@@ -60,7 +78,12 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
         let ahead = answers.iter().filter_map(|(id, answer)| {
             let answer = answer.as_ref().ok()?;
             let end = (LeaderEpoch(answer.last_epoch), Offset(answer.log_end_offset));
-            (end > own || lacks_committed(log, answer)).then_some((end, *id))
+            // A log without records has no last epoch, wherever it ends.
+            let has_more = match own.0 {
+                LeaderEpoch::NONE => end.1 > own.1 && tier.is_none_or(|tier| end.0 >= tier.last_epoch),
+                _ => end > own,
+            };
+            (has_more || lacks_committed(log, answer)).then_some((end, *id))
         });
         if let Some((end, id)) = ahead.max().filter(|_| copies < MAX_COPIES) {
             copies += 1;

@@ -12,7 +12,7 @@
 
 mod cut_records;
 mod log_end;
-mod other_replicas;
+pub(crate) mod other_replicas;
 mod scan;
 mod scan_counts;
 mod segments;

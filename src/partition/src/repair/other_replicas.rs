@@ -36,6 +36,28 @@ pub async fn read(
     last_epoch: Option<LeaderEpoch>,
     max_bytes: u32,
 ) -> Result<internal::ReadReplicaResponse, ApiError> {
+    ask(engine, partition, id, offset, last_epoch, max_bytes, false).await
+}
+
+/// Reads another replica's log from `offset` on, with what an upload needs to know about its transactions.
+pub async fn read_for_upload(
+    engine: &Arc<Engine>,
+    partition: &Partition,
+    id: BrokerId,
+    offset: Offset,
+) -> Result<internal::ReadReplicaResponse, ApiError> {
+    ask(engine, partition, id, offset, None, u32::MAX, true).await
+}
+
+async fn ask(
+    engine: &Arc<Engine>,
+    partition: &Partition,
+    id: BrokerId,
+    offset: Offset,
+    last_epoch: Option<LeaderEpoch>,
+    max_bytes: u32,
+    is_for_upload: bool,
+) -> Result<internal::ReadReplicaResponse, ApiError> {
     let cluster_id = engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
     let request = internal::ReadReplicaRequest {
         cluster_id,
@@ -44,6 +66,7 @@ pub async fn read(
         offset: offset.get(),
         last_epoch: last_epoch.unwrap_or(LeaderEpoch::NONE).get(),
         max_bytes,
+        is_for_upload,
     };
     let channel = engine.connections.channel(&engine.metadata, id, Purpose::Calls)?;
     let mut client =

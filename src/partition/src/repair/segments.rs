@@ -1,15 +1,19 @@
-//! Replaces closed segments that are damaged or missing with a copy from other replicas.
+//! Replaces closed segments that are damaged or missing with a copy from other replicas, or from the object store.
 
 use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
+use crate::read::remote::read_once;
 use crate::replicas::HandOverReason;
 use crate::replicas::Partition;
+use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{BrokerId, Offset};
 use thalweg_log::{SegmentRepair, StorageError};
+use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
+use thalweg_tier::Read;
 use tokio::time::Instant;
 
 /// How long other replicas have to answer before damaged records are dropped. They may be starting too.
@@ -79,8 +83,9 @@ async fn copy(
     let is_done = |repair: &Option<SegmentRepair>| repair.as_ref().is_none_or(SegmentRepair::is_complete);
     loop {
         for id in other_replicas::others(engine, partition) {
-            repair = copy_from(engine, partition, id, repair).await;
+            repair = copy_from(partition, repair, |at| from_replica(engine, partition, id, at)).await;
         }
+        repair = copy_from(partition, repair, |at| from_store(partition, at)).await;
         if is_done(&repair) || !may_drop {
             break;
         }
@@ -112,39 +117,52 @@ async fn continue_alone(partition: &Partition, repair: Option<SegmentRepair>) ->
     }
 }
 
-/// Adds the records that one replica has. `None` if the copy is lost.
-async fn copy_from(
-    engine: &Arc<Engine>,
-    partition: &Arc<Partition>,
-    id: BrokerId,
+/// Batches from an offset on, and the offset after them.
+type Copy = Result<(Bytes, Offset), ApiError>;
+
+async fn from_replica(engine: &Arc<Engine>, partition: &Partition, id: BrokerId, at: Offset) -> Copy {
+    let answer = other_replicas::read(engine, partition, id, at, None, CHUNK_BYTES).await?;
+    Ok((answer.record_batches, Offset(answer.next_offset)))
+}
+
+async fn from_store(partition: &Arc<Partition>, from: Offset) -> Copy {
+    let (end, max_bytes) = (Offset(i64::MAX), CHUNK_BYTES as usize);
+    let read =
+        read_once(partition, Read { from, end, max_bytes, whole_first: true, needs_aborted: false }).await?;
+    Ok((read.data, read.next_offset))
+}
+
+/// Adds the records that one source has. `None` if the copy is lost.
+async fn copy_from<F: Future<Output = Copy>>(
+    partition: &Partition,
     mut repair: Option<SegmentRepair>,
+    read: impl Fn(Offset) -> F,
 ) -> Option<SegmentRepair> {
     loop {
         let at = repair.as_ref()?.next_offset();
         if repair.as_ref()?.is_complete() {
             return repair;
         }
-        let answer = match other_replicas::read(engine, partition, id, at, None, CHUNK_BYTES).await {
+        let (batches, next) = match read(at).await {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!(partition = %partition.topic_partition(), broker = %id, %error, "no copy from here");
+                tracing::debug!(partition = %partition.topic_partition(), %error, "no copy from one source");
                 return repair;
             }
         };
-        let next = Offset(answer.next_offset);
-        if answer.record_batches.is_empty() || next <= at {
+        if batches.is_empty() || next <= at {
             return repair;
         }
         let mut taking = repair.take()?;
         let taken = blocking::run(move || {
-            let appended = taking.append(&answer.record_batches, next);
+            let appended = taking.append(&batches, next);
             (taking, appended)
         });
         let (taken, appended) = taken.await.ok()?;
         let stands_still = taken.next_offset() <= at;
         repair = Some(taken);
         if let Err(error) = appended {
-            tracing::warn!(partition = %partition.topic_partition(), broker = %id, %error, "the copy is refused");
+            tracing::warn!(partition = %partition.topic_partition(), %error, "the copy is refused");
             return repair;
         }
         if stands_still {

@@ -88,9 +88,12 @@ fn answer(
         return Ok(answer);
     }
     let max_bytes = request.max_bytes.min(MAX_BYTES) as usize;
-    let read = log.read(offset, max_bytes, ReadBound::LogEnd, true);
+    let bound = if request.is_for_upload { ReadBound::StoredStable } else { ReadBound::LogEnd };
+    let read = log.read(offset, max_bytes, bound, true);
     let read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
     answer.next_offset = read.next_offset.get();
+    answer.last_stable_offset = read.last_stable_offset.get();
+    answer.aborted = thalweg_tier::encode_aborted(&read.aborted).into();
     answer.record_batches = read.data;
     Ok(answer)
 }

@@ -15,6 +15,7 @@ use super::table::{Replica, Table, TopicReplicas};
 use super::{Assignment, Assignments, CatchUpCounts, Unreachable};
 use crate::errors;
 use crate::recovery::PreviousMetadata;
+use crate::tier::{RemoteStore, reaches};
 use crate::topic_settings::{TopicSettings, log_config};
 use crate::trace::Tracing;
 use crate::write_pace::WritePace;
@@ -58,6 +59,7 @@ pub struct ReplicaManager {
     pace: WritePace,
     /// The newest incarnation of each follower that has sent a ping.
     pinging: Mutex<BTreeMap<BrokerId, BrokerRef>>,
+    store: Option<Arc<RemoteStore>>,
 }
 
 /// What this broker has of a partition.
@@ -97,7 +99,18 @@ impl ReplicaManager {
             unreachable: Arc::default(),
             pace: WritePace::default(),
             pinging: Mutex::default(),
+            store: None,
         }
+    }
+
+    /// The same manager, for a broker with this object store.
+    pub fn with_store(self, store: Option<Arc<RemoteStore>>) -> ReplicaManager {
+        ReplicaManager { store, ..self }
+    }
+
+    /// The broker's object store, if it has one.
+    pub fn store(&self) -> Option<&Arc<RemoteStore>> {
+        self.store.as_ref()
     }
 
     /// The logs.
@@ -452,6 +465,11 @@ impl ReplicaManager {
         if role.replicas.len() == 1 {
             log.confirm_end();
         }
+        // Only an unclean election or a lost disk leaves a leader without the records that were uploaded.
+        if let Some(tier) = role.tier.as_deref().filter(|tier| role.leader == self.me && !reaches(log, tier))
+        {
+            log.mark_end_missing(tier.end);
+        }
         let leads = role.leader == self.me && log.may_lead();
         let mode = if leads { LogMode::Leading } else { LogMode::Following };
         log.begin_epoch(role.leader_epoch, mode)?;
@@ -517,6 +535,7 @@ impl ReplicaManager {
             "partition opened"
         );
         let partition = Partition::new(wanted.partition, topic.id, self.me, log, role, self.tracing.clone());
+        self.store.iter().for_each(|store| partition.remote().set_store(store));
         self.assignments.post(Assignment::of(&partition, self.me));
         Ok(partition)
     }

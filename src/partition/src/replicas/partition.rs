@@ -14,6 +14,7 @@ use super::role::{IsrProposal, Role};
 use super::traffic::Traffic;
 use super::waiter::{Slot, Slots, Waiter};
 use crate::replicas::leader_state::{LeaderState, Outcome, Stale};
+use crate::tier::Remote;
 use crate::trace::{FollowerSpans, TracedBatch, Traces, Tracing};
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -64,6 +65,7 @@ pub struct Partition {
     followers: Slots,
     traffic: Traffic,
     traces: Traces,
+    remote: Remote,
 }
 
 impl Partition {
@@ -94,6 +96,7 @@ impl Partition {
             followers: Slots::default(),
             traffic: Traffic::default(),
             traces: Traces::new(tracing),
+            remote: Remote::default(),
         });
         let listener: Arc<dyn FlushListener> = Arc::clone(&partition) as Arc<dyn FlushListener>;
         partition.log.set_flush_listener(Arc::downgrade(&listener));
@@ -114,6 +117,11 @@ impl Partition {
     /// The log.
     pub fn log(&self) -> &Arc<Log> {
         &self.log
+    }
+
+    /// What this replica knows about its segments in the object store.
+    pub(crate) fn remote(&self) -> &Remote {
+        &self.remote
     }
 
     /// Counters of the partition's records and bytes.
@@ -232,6 +240,10 @@ impl Partition {
             self.epoch_start.store(0, Ordering::Release);
         }
         let write_caching = role.settings.write_caching;
+        self.log.set_has_remote_records(role.tier.as_ref().is_some_and(|tier| tier.may_have_records()));
+        if role.tier.as_ref().is_none_or(|tier| tier.is_outdated || !tier.has_records()) {
+            self.log.set_uploaded_end(Offset::ZERO);
+        }
         self.role.store(Arc::new(role));
         if let Some(state) = &*leader {
             self.advance(state);

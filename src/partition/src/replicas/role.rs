@@ -4,6 +4,7 @@ use crate::replicas::leader_state::LeaderMetadata;
 use crate::topic_settings::TopicSettings;
 use thalweg_core::metadata::PartitionImage;
 use thalweg_core::metadata::command::BrokerRef;
+use thalweg_core::metadata::tier::TierState;
 use thalweg_core::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// What the metadata says about a partition.
@@ -23,6 +24,8 @@ pub struct Role {
     pub adding: Vec<BrokerId>,
     /// The topic's configuration.
     pub settings: TopicSettings,
+    /// The records in the object store.
+    pub tier: Option<Box<TierState>>,
 }
 
 /// A change of the ISR that the leader asks the controllers for.
@@ -47,6 +50,7 @@ impl Role {
             isr: state.isr.clone(),
             adding: state.adding.clone(),
             settings: settings.clone(),
+            tier: state.tier.clone(),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use crate::faulty_store::FaultyStore;
 use futures_util::TryStreamExt;
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub fn batch(timestamps: &[i64], value_bytes: usize, stamp: ProducerStamp) -> Va
 
 /// A read of committed records that returns at least one batch.
 pub fn wanted(from: Offset, max_bytes: usize) -> Read {
-    Read { from, max_bytes, whole_first: true, needs_aborted: true }
+    Read { from, end: Offset(i64::MAX), max_bytes, whole_first: true, needs_aborted: true }
 }
 
 pub struct Partition {
@@ -88,7 +88,24 @@ impl Partition {
         for end in ends {
             next.append(self.upload(next.end().get(), end).await.unwrap()).unwrap();
         }
-        next.store(&self.store, EPOCH, self.attempt()).await.unwrap()
+        self.save(next).await
+    }
+
+    /// Stores a changed manifest under the next number.
+    pub async fn save(&self, next: Manifest) -> Manifest {
+        let number = next.id().map_or(1, |id| id.number + 1);
+        next.store(&self.store, ManifestId { number, leader_epoch: EPOCH, attempt: self.attempt() })
+            .await
+            .unwrap()
+    }
+
+    /// The objects that a manifest's folder has and that it does not need.
+    pub async fn unused(&self, manifest: &Manifest) -> Vec<Path> {
+        Listing::of(&self.store, manifest.folder().clone()).await.unwrap().unused(
+            manifest,
+            EPOCH,
+            manifest.end(),
+        )
     }
 
     /// Uploads the first segments.

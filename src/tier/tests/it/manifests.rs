@@ -1,6 +1,7 @@
 //! Manifests, their pages, and retention.
 
 use crate::harness::*;
+use object_store::path::Path;
 use thalweg_core::{Offset, Timestamp};
 use thalweg_tier::*;
 
@@ -38,9 +39,9 @@ async fn a_long_list_is_written_once_and_nothing_is_left_of_it_at_the_end() {
     let mut commit = async |change: &dyn Fn(&mut Manifest)| {
         let (mut next, before) = (manifest.clone(), partition.store.requests().count);
         change(&mut next);
-        let next = next.store(&partition.store, EPOCH, partition.attempt()).await.unwrap();
+        let next = partition.save(next).await;
         let written = partition.store.requests().count - before;
-        partition.delete(&manifest.unused_after(&next)).await;
+        partition.delete(&partition.unused(&next).await).await;
         assert!(load(&partition, "a", &next).await.unwrap() == next);
         let all = read_all(&partition.tier(1 << 20), &next, next.start(), 1).await.unwrap();
         assert!(all.len() as u64 == next.bytes() && partition.local(next.start()).starts_with(&all));
@@ -53,7 +54,7 @@ async fn a_long_list_is_written_once_and_nothing_is_left_of_it_at_the_end() {
     let repaired = partition.upload(page + 5, page + 6).await.unwrap();
     assert_eq!(commit(&|next| next.replace(repaired.clone()).unwrap()).await, 2, "one page is written again");
     commit(&|next| next.raise_start(next.end())).await;
-    assert_eq!(Vec::from_iter(partition.keys().await), [manifest.id().unwrap().key(&folder("a"))]);
+    assert_eq!(Vec::from_iter(partition.keys().await), [folder("a").manifest_key(manifest.id().unwrap())]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,7 +62,7 @@ async fn another_cluster_reads_the_segments_in_place_and_never_deletes_them() {
     let partition = Partition::new(200);
     partition.fill(10, 10);
     let original = partition.manifest([5, 10]).await;
-    let restored = original.adopted_by(folder("b")).store(&partition.store, EPOCH, 0).await.unwrap();
+    let restored = partition.save(original.adopted_by(folder("b"))).await;
     let restored = load(&partition, "b", &restored).await.unwrap();
     assert_eq!(
         read_all(&partition.tier(1 << 20), &restored, Offset(0), 500).await.unwrap(),
@@ -69,25 +70,89 @@ async fn another_cluster_reads_the_segments_in_place_and_never_deletes_them() {
     );
     let mut expired = restored.clone();
     expired.raise_start(Offset(10));
-    let expired = expired.store(&partition.store, EPOCH, 1).await.unwrap();
-    assert_eq!(restored.unused_after(&expired), [restored.id().unwrap().key(&folder("b"))]);
-    assert_eq!(original.unused_after(&expired), []);
+    let expired = partition.save(expired).await;
+    assert_eq!(partition.unused(&expired).await, [folder("b").manifest_key(restored.id().unwrap())]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_direct_successor_makes_objects_unused() {
+async fn objects_of_later_manifests_and_leaders_are_never_unused() {
     let partition = Partition::new(200);
     partition.fill(10, 10);
     let first = partition.manifest([5]).await;
-    // Restored controllers know only the first manifest, so two follow it.
-    let (lost, second) = (partition.extend(&first, [10]).await, partition.extend(&first, [8]).await);
-    let third = partition.extend(&second, [10]).await;
-    for (old, new) in
-        [(&lost, &first), (&lost, &second), (&lost, &third), (&first, &partition.manifest([]).await)]
-    {
-        assert_eq!(old.unused_after(new), []);
+    let second = partition.extend(&first, [10]).await;
+    partition.overwrite(&Path::from(format!("{}/notes.txt", folder("a").as_str())), b"of a user").await;
+    assert_eq!(partition.unused(&first).await, []);
+    assert_eq!(partition.unused(&second).await, [folder("a").manifest_key(first.id().unwrap())]);
+    // KAFKA-16511: a second upload of the same records.
+    let overlapping = partition.upload(3, 8).await.unwrap();
+    assert!(partition.unused(&second).await.contains(&overlapping.id.log_key()));
+    let listing = Listing::of(&partition.store, folder("a")).await.unwrap();
+    assert_eq!(listing.unused(&second, thalweg_core::LeaderEpoch(-1), second.end()), []);
+}
+
+/// redpanda#29831
+#[tokio::test(start_paused = true)]
+async fn a_lost_manifest_is_made_again_from_the_bundles() {
+    let partition = Partition::new(200);
+    partition.fill(30, 10);
+    partition.upload(0, 7).await.unwrap();
+    partition.upload(12, 25).await.unwrap();
+    let manifest = partition.manifest([10, 20, 30]).await;
+    let rebuild = async |start: i64| {
+        let listing = Listing::of(&partition.store, folder("a")).await.unwrap();
+        let incomplete = Vec::from_iter(listing.incomplete(&manifest).cloned());
+        (
+            listing
+                .rebuild(&partition.store, &partition.tier(1 << 20), Offset(start), Offset(30))
+                .await
+                .unwrap(),
+            incomplete,
+        )
+    };
+    assert_eq!(rebuild(0).await.0.unwrap().segments(), manifest.segments());
+    let second = &manifest.segments()[1].id;
+    partition.delete(&[second.log_key()]).await;
+    assert_eq!(rebuild(0).await, (None, vec![second.clone()]));
+    assert_eq!(rebuild(25).await.0.unwrap().segments(), &manifest.segments()[2..]);
+}
+
+/// Later versions must read these bytes. Never change the expected values.
+#[tokio::test(start_paused = true)]
+async fn the_stored_bytes_stay_the_same() {
+    let partition = Partition::new(200);
+    partition.fill(10, 10);
+    let mut manifest = Manifest::new(folder("a"), Offset(0));
+    manifest.add_epochs(partition.log.epochs().entries().iter().copied());
+    partition.extend(&manifest, [5, 10]).await;
+    let saved = topics::SavedTopic {
+        name: "t".parse().unwrap(),
+        replication_factor: 3,
+        settings: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+        ends: vec![Some(10), None],
+        bytes: 7,
+        groups: [(
+            "g".to_owned(),
+            vec![topics::SavedOffset { partition: 0, offset: 4, metadata: "m".into() }],
+        )]
+        .into(),
+    };
+    saved.store(&partition.store, "a", thalweg_core::TopicId([1; 16])).await.unwrap();
+    let mut found = Vec::new();
+    for key in partition.keys().await {
+        let bytes = partition.get(&key).await;
+        found.push(format!("{} {} {:08x}", &key.as_ref()[35..], bytes.len(), crc32c::crc32c(&bytes)));
     }
-    assert_eq!(second.unused_after(&third), [second.id().unwrap().key(&folder("a"))]);
+    assert_eq!(
+        found,
+        [
+            "0/00000000000000000000-0-0000000000000000.bundle 221 2399825f",
+            "0/00000000000000000000-0-0000000000000000.log 390 5bbea136",
+            "0/00000000000000000001-0-0000000000000002.manifest 213 6a3e97de",
+            "0/00000000000000000005-0-0000000000000001.bundle 221 c15750a8",
+            "0/00000000000000000005-0-0000000000000001.log 390 ffe7c020",
+            "topic 159 38aa56c1"
+        ]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,9 +161,9 @@ async fn a_manifest_that_is_changed_cut_or_swapped_is_damaged() {
     partition.fill(10, 10);
     let first = partition.manifest([5]).await;
     let second = partition.extend(&first, [10]).await;
-    let key = second.id().unwrap().key(&folder("a"));
+    let key = folder("a").manifest_key(second.id().unwrap());
     let intact = partition.get(&key).await;
-    let mut versions = vec![partition.get(&first.id().unwrap().key(&folder("a"))).await];
+    let mut versions = vec![partition.get(&folder("a").manifest_key(first.id().unwrap())).await];
     for at in 0..intact.len() {
         versions.extend([intact[..at].to_vec(), [&intact[..at], &[!intact[at]], &intact[at + 1..]].concat()]);
     }

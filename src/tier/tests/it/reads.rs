@@ -142,8 +142,8 @@ async fn a_reader_of_a_replaced_segment_goes_on_with_the_next_manifest() {
     let (old, tier) = (partition.manifest([10]).await, partition.tier(1 << 20));
     let mut new = old.clone();
     new.replace(partition.upload(0, 10).await.unwrap()).unwrap();
-    let new = new.store(&partition.store, EPOCH, 9).await.unwrap();
-    partition.delete(&old.unused_after(&new)).await;
+    let new = partition.save(new).await;
+    partition.delete(&partition.unused(&new).await).await;
     assert_eq!(tier.read(&old, wanted(Offset(3), 1)).await.unwrap_err().retriable(), Retriable::AfterRefresh);
     assert_eq!(read_all(&tier, &new, Offset(3), 1).await.unwrap(), partition.local(Offset(3)));
 }

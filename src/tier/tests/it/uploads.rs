@@ -51,7 +51,7 @@ async fn records_that_are_not_stable_or_not_intact_are_not_uploaded() {
                 damage(&mut bytes);
             }
             read.data = bytes.into();
-            ready(Ok(read))
+            ready(Ok::<_, TierError>(read))
         };
         let uploaded =
             upload(&partition.store, partition.id(0), (Offset(10), &EndState::default()), NOW, read).await;
@@ -135,7 +135,11 @@ async fn an_upload_and_its_manifest_can_run_in_a_task() {
         let read = |at| ready(log.read(at, 200, ReadBound::StoredStable, true));
         let mut manifest = Manifest::new(folder("a"), Offset(0));
         manifest.append(upload(&store, id, (Offset(3), &EndState::default()), NOW, read).await?)?;
-        let id = manifest.store(&store, EPOCH, 0).await?.id().unwrap();
+        let id = manifest
+            .store(&store, ManifestId { number: 1, leader_epoch: EPOCH, attempt: 0 })
+            .await?
+            .id()
+            .unwrap();
         Manifest::load(&store, folder("a"), id).await
     });
     assert_eq!(task.await.unwrap().unwrap().end(), Offset(3));

@@ -609,3 +609,97 @@ class DeleteSetAsideResponse(_message.Message):
     DELETED_FIELD_NUMBER: _ClassVar[int]
     deleted: int
     def __init__(self, deleted: _Optional[int] = ...) -> None: ...
+
+class ListStoredTopicsRequest(_message.Message):
+    __slots__ = ("cluster_id", "page_token")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: str
+    page_token: str
+    def __init__(self, cluster_id: _Optional[str] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListStoredTopicsResponse(_message.Message):
+    __slots__ = ("topics", "next_page_token")
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedCompositeFieldContainer[StoredTopic]
+    next_page_token: str
+    def __init__(self, topics: _Optional[_Iterable[_Union[StoredTopic, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class StoredTopic(_message.Message):
+    __slots__ = ("cluster_id", "topic_id", "name", "partition_count", "bytes", "saved_at_ms", "group_count", "error")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    GROUP_COUNT_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: str
+    topic_id: str
+    name: str
+    partition_count: int
+    bytes: int
+    saved_at_ms: int
+    group_count: int
+    error: _common_pb2.Error
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class RestoreStoredTopicRequest(_message.Message):
+    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: str
+    topic_id: str
+    name: str
+    replication_factor: int
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ...) -> None: ...
+
+class RestoreStoredTopicResponse(_message.Message):
+    __slots__ = ("name", "partitions", "groups", "saved_at_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    partitions: _containers.RepeatedCompositeFieldContainer[RestoredPartition]
+    groups: _containers.RepeatedCompositeFieldContainer[RestoredGroup]
+    saved_at_ms: int
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ...) -> None: ...
+
+class RestoredPartition(_message.Message):
+    __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_WRITTEN_MS_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    start_offset: int
+    end_offset: int
+    known_end_offset: int
+    last_written_ms: int
+    def __init__(self, partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_end_offset: _Optional[int] = ..., last_written_ms: _Optional[int] = ...) -> None: ...
+
+class RestoredGroup(_message.Message):
+    __slots__ = ("group_id", "partitions_ahead", "error")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_AHEAD_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    partitions_ahead: int
+    error: _common_pb2.Error
+    def __init__(self, group_id: _Optional[str] = ..., partitions_ahead: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class ClaimStoreRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ClaimStoreResponse(_message.Message):
+    __slots__ = ("other_users",)
+    OTHER_USERS_FIELD_NUMBER: _ClassVar[int]
+    other_users: int
+    def __init__(self, other_users: _Optional[int] = ...) -> None: ...

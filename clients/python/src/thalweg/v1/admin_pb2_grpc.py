@@ -131,6 +131,21 @@ class AdminServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideResponse.FromString,
                 _registered_method=True)
+        self.ListStoredTopics = channel.unary_unary(
+                '/thalweg.v1.AdminService/ListStoredTopics',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsResponse.FromString,
+                _registered_method=True)
+        self.RestoreStoredTopic = channel.unary_unary(
+                '/thalweg.v1.AdminService/RestoreStoredTopic',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicResponse.FromString,
+                _registered_method=True)
+        self.ClaimStore = channel.unary_unary(
+                '/thalweg.v1.AdminService/ClaimStore',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.FromString,
+                _registered_method=True)
         self.DescribeFeatures = channel.unary_unary(
                 '/thalweg.v1.AdminService/DescribeFeatures',
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.DescribeFeaturesRequest.SerializeToString,
@@ -302,6 +317,32 @@ class AdminServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListStoredTopics(self, request, context):
+        """Lists the topics that the brokers' object store holds, of all clusters that use it.
+        Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreStoredTopic(self, request, context):
+        """Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+        are not copied. Answers when this broker knows the topic.
+        Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ClaimStore(self, request, context):
+        """Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+        beside a copy of the cluster, the brokers delete no object until this call.
+        Errors: UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DescribeFeatures(self, request, context):
         """Returns the feature level in force, and the levels that each process supports.
         Errors: UNAVAILABLE.
@@ -416,6 +457,21 @@ def add_AdminServiceServicer_to_server(servicer, server):
                     servicer.DeleteSetAside,
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideResponse.SerializeToString,
+            ),
+            'ListStoredTopics': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListStoredTopics,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsResponse.SerializeToString,
+            ),
+            'RestoreStoredTopic': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreStoredTopic,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicResponse.SerializeToString,
+            ),
+            'ClaimStore': grpc.unary_unary_rpc_method_handler(
+                    servicer.ClaimStore,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.SerializeToString,
             ),
             'DescribeFeatures': grpc.unary_unary_rpc_method_handler(
                     servicer.DescribeFeatures,
@@ -943,6 +999,87 @@ class AdminService(object):
             '/thalweg.v1.AdminService/DeleteSetAside',
             thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideRequest.SerializeToString,
             thalweg_dot_v1_dot_admin__pb2.DeleteSetAsideResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListStoredTopics(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/ListStoredTopics',
+            thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.ListStoredTopicsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreStoredTopic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/RestoreStoredTopic',
+            thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.RestoreStoredTopicResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ClaimStore(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/ClaimStore',
+            thalweg_dot_v1_dot_admin__pb2.ClaimStoreRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.ClaimStoreResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -18,6 +18,7 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_UNREACHABLE: _ClassVar[ProblemKind]
     PROBLEM_KIND_WAITING_PARTITION: _ClassVar[ProblemKind]
     PROBLEM_KIND_UNKNOWN_OUTCOME: _ClassVar[ProblemKind]
+    PROBLEM_KIND_OBJECT_STORE: _ClassVar[ProblemKind]
 PROBLEM_KIND_UNSPECIFIED: ProblemKind
 PROBLEM_KIND_DAMAGED_DATA: ProblemKind
 PROBLEM_KIND_DATA_SET_ASIDE: ProblemKind
@@ -26,6 +27,7 @@ PROBLEM_KIND_WRONG_CLOCK: ProblemKind
 PROBLEM_KIND_UNREACHABLE: ProblemKind
 PROBLEM_KIND_WAITING_PARTITION: ProblemKind
 PROBLEM_KIND_UNKNOWN_OUTCOME: ProblemKind
+PROBLEM_KIND_OBJECT_STORE: ProblemKind
 
 class DescribeClusterRequest(_message.Message):
     __slots__ = ()
@@ -220,7 +222,7 @@ class BrokerUsage(_message.Message):
     def __init__(self, broker_id: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[Usage, _Mapping]]] = ..., total: _Optional[_Union[Usage, _Mapping]] = ..., broker: _Optional[_Union[DescribeBrokerResponse, _Mapping]] = ...) -> None: ...
 
 class Usage(_message.Message):
-    __slots__ = ("topic", "led_partitions", "log_bytes", "offsets", "records_in", "bytes_in", "records_out", "bytes_out")
+    __slots__ = ("topic", "led_partitions", "log_bytes", "offsets", "records_in", "bytes_in", "records_out", "bytes_out", "remote_bytes", "upload_lag_bytes", "upload_lag_ms")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     LED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -229,6 +231,9 @@ class Usage(_message.Message):
     BYTES_IN_FIELD_NUMBER: _ClassVar[int]
     RECORDS_OUT_FIELD_NUMBER: _ClassVar[int]
     BYTES_OUT_FIELD_NUMBER: _ClassVar[int]
+    REMOTE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UPLOAD_LAG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UPLOAD_LAG_MS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     led_partitions: int
     log_bytes: int
@@ -237,7 +242,10 @@ class Usage(_message.Message):
     bytes_in: int
     records_out: int
     bytes_out: int
-    def __init__(self, topic: _Optional[str] = ..., led_partitions: _Optional[int] = ..., log_bytes: _Optional[int] = ..., offsets: _Optional[int] = ..., records_in: _Optional[int] = ..., bytes_in: _Optional[int] = ..., records_out: _Optional[int] = ..., bytes_out: _Optional[int] = ...) -> None: ...
+    remote_bytes: int
+    upload_lag_bytes: int
+    upload_lag_ms: int
+    def __init__(self, topic: _Optional[str] = ..., led_partitions: _Optional[int] = ..., log_bytes: _Optional[int] = ..., offsets: _Optional[int] = ..., records_in: _Optional[int] = ..., bytes_in: _Optional[int] = ..., records_out: _Optional[int] = ..., bytes_out: _Optional[int] = ..., remote_bytes: _Optional[int] = ..., upload_lag_bytes: _Optional[int] = ..., upload_lag_ms: _Optional[int] = ...) -> None: ...
 
 class MetadataRequest(_message.Message):
     __slots__ = ("topics",)

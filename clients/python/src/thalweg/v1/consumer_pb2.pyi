@@ -29,6 +29,8 @@ class OffsetSpec(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     OFFSET_SPEC_TIMESTAMP: _ClassVar[OffsetSpec]
     OFFSET_SPEC_MAX_TIMESTAMP: _ClassVar[OffsetSpec]
     OFFSET_SPEC_NEXT_RECORD: _ClassVar[OffsetSpec]
+    OFFSET_SPEC_EARLIEST_LOCAL: _ClassVar[OffsetSpec]
+    OFFSET_SPEC_UPLOADED_END: _ClassVar[OffsetSpec]
 
 class RecordOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -50,6 +52,8 @@ OFFSET_SPEC_EARLIEST: OffsetSpec
 OFFSET_SPEC_TIMESTAMP: OffsetSpec
 OFFSET_SPEC_MAX_TIMESTAMP: OffsetSpec
 OFFSET_SPEC_NEXT_RECORD: OffsetSpec
+OFFSET_SPEC_EARLIEST_LOCAL: OffsetSpec
+OFFSET_SPEC_UPLOADED_END: OffsetSpec
 RECORD_OUTCOME_UNSPECIFIED: RecordOutcome
 RECORD_OUTCOME_COMMITTED: RecordOutcome
 RECORD_OUTCOME_ABORTED: RecordOutcome

@@ -310,7 +310,15 @@ pub fn all(name: &str) -> Vec<Call> {
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
         calls.push(call("AdminService", method, operate, empty()));
     }
-    for method in ["AddVoter", "RemoveVoter", "RestoreSetAside", "DeleteSetAside"] {
+    for method in [
+        "AddVoter",
+        "RemoveVoter",
+        "RestoreSetAside",
+        "DeleteSetAside",
+        "ListStoredTopics",
+        "RestoreStoredTopic",
+        "ClaimStore",
+    ] {
         calls.push(call("AdminService", method, alter, empty()));
     }
     for method in ["ListReassignments", "ListSetAside", "DescribeFeatures"] {

@@ -210,6 +210,27 @@ impl AdminService for FakeController {
         Ok(Answer::new(v1::DeleteSetAsideResponse { deleted: 1 }))
     }
 
+    async fn list_stored_topics(
+        &self,
+        _: Request<v1::ListStoredTopicsRequest>,
+    ) -> Result<Answer<v1::ListStoredTopicsResponse>, Status> {
+        unsupported()
+    }
+
+    async fn restore_stored_topic(
+        &self,
+        _: Request<v1::RestoreStoredTopicRequest>,
+    ) -> Result<Answer<v1::RestoreStoredTopicResponse>, Status> {
+        unsupported()
+    }
+
+    async fn claim_store(
+        &self,
+        _: Request<v1::ClaimStoreRequest>,
+    ) -> Result<Answer<v1::ClaimStoreResponse>, Status> {
+        unsupported()
+    }
+
     async fn describe_features(
         &self,
         _: Request<v1::DescribeFeaturesRequest>,

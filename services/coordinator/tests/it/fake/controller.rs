@@ -182,6 +182,13 @@ impl ControllerService for FakeController {
         unsupported()
     }
 
+    async fn change_tier(
+        &self,
+        _: Request<internal::ChangeTierRequest>,
+    ) -> Result<Response<internal::ChangeTierResponse>, Status> {
+        unsupported()
+    }
+
     async fn hand_over_partitions(
         &self,
         _: Request<internal::HandOverPartitionsRequest>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::KafkaConfig;
 use thalweg_broker::{
-    Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, WallClock,
+    Broker, BrokerConfig, BrokerError, BrokerIntervals, ReplicationConfig, StartError, StoreConfig, WallClock,
 };
 use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
@@ -140,6 +140,7 @@ async fn config(args: BrokerArgs) -> Result<BrokerConfig, CliError> {
             throttled_rate: args.replication_throttled_rate,
         },
         cleaner: args.cleaner.config(),
+        store: args.store.config(StoreConfig::default().interval)?,
         access,
         server: args.connection_limits.server(),
         scan_rate: args.scan_rate,

@@ -11,8 +11,10 @@ use crate::global::Global;
 use futures_util::future::try_join_all;
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_broker::{AccessConfig, Broker, BrokerConfig, BrokerHandle, HttpConfig, KafkaConfig, WallClock};
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
@@ -340,6 +342,7 @@ async fn start_brokers(
     let access = AccessConfig { ignores_other_brokers: true, ..args.access.config()? };
     let kafka = first_kafka_port(args, brokers, listen).await?;
     let mut http = Some(http_port(args, brokers, listen).await?);
+    let store = object_store(args)?;
     for index in 0..brokers {
         let nth = |flag: &str, first: SocketAddr| match first.port() {
             0 => Ok(first),
@@ -363,6 +366,7 @@ async fn start_brokers(
             kafka,
             http: http.take(),
             cleaner: args.cleaner.config(),
+            store: store.clone(),
             drop_damaged_records: args.repair.drop_damaged_records.clone(),
             tls: tls.cloned(),
             access: access.clone(),
@@ -378,6 +382,19 @@ async fn start_brokers(
         started.push(broker.map_err(broker_start_error)?);
     }
     Ok(())
+}
+
+/// The brokers' object store. By default it is a folder in the data directory.
+fn object_store(args: &DevArgs) -> Result<thalweg_broker::StoreConfig, CliError> {
+    let mut store = args.store.config(Duration::from_secs(1))?;
+    if store.location.is_none() {
+        let folder = args.data_dir.join("object-store");
+        let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        created
+            .map_err(|error| CliError::failed(format_args!("cannot create {}: {error}", folder.display())))?;
+        store.location = Some(thalweg_broker::StoreLocation::Folder(folder));
+    }
+    Ok(store)
 }
 
 /// The first broker's port for the web console. It answers for all brokers.

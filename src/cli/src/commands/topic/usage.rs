@@ -25,6 +25,11 @@ struct Figures {
     lacks_partitions: bool,
     log_bytes: u64,
     offsets: u64,
+    /// Whether the topic uses the object store, or has records there.
+    uses_store: bool,
+    remote_bytes: u64,
+    upload_lag_bytes: u64,
+    upload_lag_ms: u64,
     /// Records and bytes written, and records and bytes read.
     per_second: [f64; 4],
 }
@@ -49,6 +54,9 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
         sum.led_partitions += now.led_partitions;
         sum.log_bytes += now.log_bytes;
         sum.offsets += now.offsets;
+        sum.remote_bytes += now.remote_bytes;
+        sum.upload_lag_bytes += now.upload_lag_bytes;
+        sum.upload_lag_ms = sum.upload_lag_ms.max(now.upload_lag_ms);
         let Some((earlier, since)) = before.get(&key) else { continue };
         let counters =
             |usage: &proto::Usage| [usage.records_in, usage.bytes_in, usage.records_out, usage.bytes_out];
@@ -61,6 +69,8 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
     for topic in &topics {
         let sum = figures.entry(topic.name.clone()).or_default();
         sum.lacks_partitions = (sum.led_partitions as usize) < topic.partitions.len();
+        sum.uses_store = sum.remote_bytes > 0
+            || topic.configs.get("remote.storage.enable").is_some_and(|value| value == "true");
         if sum.lacks_partitions {
             eprintln!(
                 "note: some partitions of {} have no leader that answers, and are not counted",
@@ -72,8 +82,18 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
         OutputFormat::Json => print_json(&figures.iter().map(to_json).collect()),
         OutputFormat::Text => {
             let head = ["TOPIC", "SIZE", "OFFSETS", "RECORDS IN/S", "MB IN/S", "RECORDS OUT/S", "MB OUT/S"];
+            let has_store = figures.values().any(|sum| sum.uses_store);
+            let head = head
+                .into_iter()
+                .chain(["REMOTE", "NOT UPLOADED", "UPLOAD LAG"].into_iter().filter(|_| has_store));
+            let row = |topic| {
+                to_row(topic)
+                    .into_iter()
+                    .chain(store_cells(topic).into_iter().filter(|_| has_store))
+                    .collect()
+            };
             print_lines(table(&Vec::from_iter(
-                [head.map(str::to_owned).to_vec()].into_iter().chain(figures.iter().map(to_row)),
+                [head.map(str::to_owned).collect()].into_iter().chain(figures.iter().map(row)),
             )))
         }
     }
@@ -97,6 +117,9 @@ fn to_json((name, figures): (&String, &Figures)) -> Value {
         "name": name,
         "log_bytes": figures.known(figures.log_bytes),
         "offsets": figures.known(figures.offsets),
+        "remote_bytes": figures.known(figures.remote_bytes),
+        "upload_lag_bytes": figures.known(figures.upload_lag_bytes),
+        "upload_lag_ms": figures.known(figures.upload_lag_ms),
         "records_in_per_second": records_in,
         "bytes_in_per_second": bytes_in,
         "records_out_per_second": records_out,
@@ -116,5 +139,18 @@ fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
         format!("{:.2}", bytes_in / 1e6),
         format!("{records_out:.0}"),
         format!("{:.2}", bytes_out / 1e6),
+    ]
+}
+
+fn store_cells((_, figures): (&String, &Figures)) -> [String; 3] {
+    let cell = |value: u64, divisor: f64, unit: &str| match figures.known(value) {
+        _ if !figures.uses_store => "-".to_owned(),
+        Some(value) => format!("{:.1} {unit}", value as f64 / divisor),
+        None => "unknown".to_owned(),
+    };
+    [
+        cell(figures.remote_bytes, 1e6, "MB"),
+        cell(figures.upload_lag_bytes, 1e6, "MB"),
+        cell(figures.upload_lag_ms, 1e3, "s"),
     ]
 }

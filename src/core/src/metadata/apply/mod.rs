@@ -9,6 +9,7 @@ mod hand_over;
 mod partitions;
 mod reassignments;
 mod recovery;
+mod tier;
 mod topics;
 
 use super::command::{
@@ -74,6 +75,7 @@ pub fn apply(
         Command::HandOverPartitions(command) => hand_over::hand_over(image, command),
         Command::ChangeAccess(changes) => image.access.change(index, changes).map(|()| Response::Done),
         Command::RestoreAccess(step) => restore_access(image, index, step),
+        Command::Tier(change) => tier::change(image, change),
         Command::SkipProducerIds(count) => {
             recovery::skip_producer_ids(image, *count).map(|()| Response::Done)
         }

@@ -274,5 +274,6 @@ pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<BrokerId>) -> P
         adding: Vec::new(),
         removing: Vec::new(),
         lost: false,
+        tier: None,
     }
 }

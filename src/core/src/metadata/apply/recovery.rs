@@ -9,6 +9,7 @@
 //! ```
 
 use super::partitions::{check_room, check_total};
+use super::tier::mark_outdated;
 use super::topics::{check_level, check_topic_count, config_refusal, normalized};
 use super::{TopicChanges, find_changes, is_active_in, put_changes, rules};
 use crate::config::TopicConfig;
@@ -44,6 +45,8 @@ fn begin(image: &mut MetadataImage, command: &BeginRecovery) -> Result<Response,
     renew_leases(image);
     command.configs.iter().for_each(|config| refresh_config(image, config, command.parted));
     let changes = find_changes(image, |partition, _| with_isr_removed(partition));
+    put_changes(image, changes);
+    let changes = image.topics().map(|topic| mark_outdated(topic, |_| true)).collect();
     put_changes(image, changes);
     image.recovered = image.version;
     Ok(Response::Done)
@@ -213,7 +216,10 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
         image.counts.remove(&before.partitions);
     }
     image.topic_names.insert(topic.id, topic.name.clone());
+    let outdated = mark_outdated(&topic, |partition| partition.isr.is_empty());
     image.topics.insert(topic.name.clone(), Arc::new(topic));
+    put_changes(image, vec![outdated]);
+    Arc::make_mut(&mut image.to_purge).remove(&command.id);
     super::coordinators::reassign_shards(image, None);
     Ok(Response::Topic { name: command.name.clone(), id: command.id })
 }
@@ -232,6 +238,7 @@ fn partition_without_isr(replicas: Vec<BrokerId>, before: Option<&PartitionImage
         adding: Vec::new(),
         removing: Vec::new(),
         lost: false,
+        tier: before.and_then(|before| before.tier.clone()),
     }
 }
 

@@ -8,9 +8,10 @@ use crate::metadata::command::{
     AlterTopicConfig, CreateTopic, DeleteTopic, PlacementSpec, Refusal, Response, TopicRef,
 };
 use crate::metadata::election;
-use crate::metadata::features::KAFKA_VALUES_LEVEL;
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::metadata::limits::{MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, sizes_at};
+use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::limits::{
+    MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, MAX_TOPICS_TO_PURGE, sizes_at,
+};
 use crate::{ErrorCode, MetadataVersion, TopicId};
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result
         let message = format!("topic \"{}\" exists already; choose another name", command.name);
         return Err(Refusal::field(ErrorCode::TopicAlreadyExists, "name", message));
     }
-    if command.id == TopicId::default() || image.topic_names.contains_key(&command.id) {
+    let is_used = image.topic_names.contains_key(&command.id) || image.to_purge.contains(&command.id);
+    if command.id == TopicId::default() || is_used {
         let message = format!("topic id {} is already used or all zeros; generate another one", command.id);
         return Err(Refusal::field(ErrorCode::InvalidRequest, "topic_id", message));
     }
@@ -73,6 +75,9 @@ pub(super) fn delete(image: &mut MetadataImage, command: &DeleteTopic) -> Result
         let message = format!("topic \"{}\" is internal and cannot be deleted", topic.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "name", message));
     }
+    if topic.uses_store() && image.to_purge.len() < MAX_TOPICS_TO_PURGE {
+        Arc::make_mut(&mut image.to_purge).insert(topic.id);
+    }
     image.counts.remove(&topic.partitions);
     image.topic_names.remove(&topic.id);
     image.topics.remove(&topic.name);
@@ -98,6 +103,11 @@ pub(super) fn alter_config(
     let config = TopicConfig::resolve(&overrides).map_err(|error| config_refusal(&error, "set"))?;
     if overrides == *before.overrides {
         return Ok(done);
+    }
+    let is_in_store =
+        |one: &Arc<PartitionImage>| one.tier.as_ref().is_some_and(|tier| tier.may_have_records());
+    if config.cleanup_policy.compact && before.partitions.iter().any(is_in_store) {
+        return Err(config_refusal(&ConfigError::CompactedInStore, "set"));
     }
 
     // Older voters would not store this field.
@@ -129,12 +139,11 @@ pub(super) fn check_topic_count(image: &MetadataImage) -> Result<(), Refusal> {
 
 /// Refuses the settings that older controllers refuse, while the cluster may have such controllers.
 pub(super) fn check_level(image: &MetadataImage, settings: &Overrides, field: &str) -> Result<(), Refusal> {
-    let is_too_new = |(key, value): &(&String, &String)| {
-        image.feature_level < KAFKA_VALUES_LEVEL && config::needs_kafka_values(key, value)
+    let mut levels = settings.iter().map(|(key, value)| (key, value, config::level_of(key, value)));
+    let Some((key, value, level)) = levels.find(|(.., level)| image.feature_level < *level) else {
+        return Ok(());
     };
-    let Some((key, value)) = settings.iter().find(is_too_new) else { return Ok(()) };
-    let message =
-        format!("{key}={value} needs feature level {KAFKA_VALUES_LEVEL}: thalweg cluster features upgrade");
+    let message = format!("{key}={value} needs feature level {level}: thalweg cluster features upgrade");
     Err(Refusal::field(ErrorCode::InvalidConfig, format!("{field}[{key}]"), message))
 }
 
@@ -149,8 +158,7 @@ fn check_removals(command: &AlterTopicConfig, before: &TopicImage, level: u16) -
             let message = format!("{key} cannot be both set and removed");
             return Err(Refusal::field(ErrorCode::InvalidConfig, field, message));
         }
-        let is_known = config::CATALOGUE.iter().any(|known| known.name == key)
-            || (level >= KAFKA_VALUES_LEVEL && config::ConfigKey::find(key).is_some());
+        let is_known = config::ConfigKey::find(key).is_some() && level >= config::level_of_key(key);
         // A key that only another version knows can still be removed.
         if !is_known && !before.overrides.contains_key(key) {
             return Err(Refusal::field(

@@ -12,6 +12,7 @@ fn partition(text: &str) -> PartitionImage {
     let (leader, rest) = text.split_once(" [").unwrap();
     let (isr, elr) = rest.split_once(']').unwrap();
     PartitionImage {
+        tier: None,
         leader: BrokerId(if leader == "-" { -1 } else { leader.parse().unwrap() }),
         leader_epoch: LeaderEpoch(4),
         partition_epoch: PartitionEpoch(9),

@@ -17,6 +17,7 @@ mod readiness;
 mod reassignments;
 mod recovery;
 mod successors;
+mod tier;
 mod topics;
 
 use super::command::*;

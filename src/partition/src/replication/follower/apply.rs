@@ -3,12 +3,14 @@
 
 use super::inbound::Received;
 use super::stream_state::{AppendedBatches, Failure, Repair};
-use crate::replicas::{LeaderContact, Partition};
+use crate::replicas::{LeaderContact, Partition, ReplicaManager};
+use crate::tier::start_at_tier;
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN};
 use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{AppendError, Log, ReadError, StorageError};
+use thalweg_runtime::blocking;
 
 /// Applies a message about one partition. Returns what was appended, if the message had batches.
 pub fn apply(
@@ -87,20 +89,45 @@ fn as_append(error: ReadError) -> AppendError {
     }
 }
 
-/// Repairs a log as the leader has asked. Blocks for several syncs. Returns whether the end or the start of
-/// the log changed.
-pub fn repair(log: &Log, epoch: LeaderEpoch, repair: Repair) -> Result<bool, ReadError> {
-    let before = log.position();
-    match repair {
-        Repair::Cut(leader_epoch, end) => drop(log.truncate_by_epoch((leader_epoch, end), epoch)?),
+/// Repairs a log as the leader has asked. Returns whether the end or the start of the log changed.
+pub async fn repair(
+    replicas: Arc<ReplicaManager>,
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    repair: Repair,
+) -> Result<bool, Failure> {
+    let log = Arc::clone(partition.log());
+    let (before, name) = (log.position(), log.topic_partition());
+    let failed = |error: &dyn std::fmt::Display, failure| {
+        tracing::warn!(partition = %name, %error, "the log could not be repaired as the leader asked");
+        failure
+    };
+    let repaired = match repair {
+        Repair::Cut(leader_epoch, end) => {
+            let cut = move || {
+                replicas.keep_committed(&partition, (leader_epoch, end))?;
+                partition.log().truncate_by_epoch((leader_epoch, end), epoch)
+            };
+            blocking::run(cut).await
+        }
         Repair::StartOver(at) => {
             tracing::warn!(
-                partition = %log.topic_partition(), end = %before.log_end, leaders_start = %at,
+                partition = %name, end = %before.log_end, leaders_start = %at,
                 "the leader has deleted records that this log needs; starting again at the leader's log start"
             );
-            log.truncate_fully_and_start_at(at, epoch)?;
+            blocking::run(move || partition.log().truncate_fully_and_start_at(at, epoch)).await
         }
-    }
+        Repair::StartAtTier(end) => {
+            // In its own task, so that it gives back its turn at the store while the stream is not connected.
+            match tokio::spawn(start_at_tier(replicas, partition, epoch, end)).await {
+                Ok(Err(error)) => return Err(failed(&error, Failure::Later)),
+                started => started.map(|_| Ok(end)),
+            }
+        }
+    };
+    // If the work panicked, or the process ends, the log cannot be trusted.
+    let repaired = repaired.map_err(|error| failed(&error, Failure::Final))?;
+    repaired.map_err(|error| failed(&error, of_repair(&error)))?;
     let after = log.position();
     Ok((before.log_end, before.log_start, before.last_epoch)
         != (after.log_end, after.log_start, after.last_epoch))
@@ -123,7 +150,7 @@ pub fn of_append(error: &AppendError) -> Failure {
 }
 
 /// Whether to try again after this error of a repair.
-pub fn of_repair(error: &ReadError) -> Failure {
+fn of_repair(error: &ReadError) -> Failure {
     match error {
         ReadError::Storage(error) => of_storage(error),
         ReadError::Fenced(_) => Failure::Final,

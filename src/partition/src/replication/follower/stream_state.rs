@@ -53,6 +53,8 @@ pub enum End {
     Diverging(LeaderEpoch, Offset),
     /// The leader's log starts after the end of this one, at this offset.
     OutOfRange(Offset),
+    /// The object store has the records up to this offset, and the log must begin there or later.
+    Uploaded(Offset),
     /// The leader does not lead any more, leads in another epoch, or cannot read.
     Refused,
 }
@@ -64,6 +66,8 @@ pub enum Repair {
     Cut(LeaderEpoch, Offset),
     /// Delete all records, and start at this offset.
     StartOver(Offset),
+    /// Delete all records, and start at the end of the object store, which is at least this offset.
+    StartAtTier(Offset),
 }
 
 /// Whether to try again after an append or a repair has failed.
@@ -356,6 +360,7 @@ impl StreamState {
         let repair = match end {
             End::Diverging(epoch, end) => Repair::Cut(epoch, end),
             End::OutOfRange(log_start) => Repair::StartOver(log_start),
+            End::Uploaded(end) => Repair::StartAtTier(end),
             End::Refused => {
                 self.retry(key, RETRY_MAX, now);
                 return None;

@@ -5,7 +5,7 @@ use super::apply;
 use super::inbound::{self, Inbound, LeaderMessage};
 use super::manager::FollowerContext;
 use super::request::Followed;
-use super::stream_state::{Class, End, Repair, StreamState};
+use super::stream_state::{Class, End, Failure, Repair, StreamState};
 use super::throttle::Throttle;
 use crate::mailbox::Mailbox;
 use crate::replicas::{LeaderContact, Partition, Registration, Waiter};
@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
-use thalweg_log::{AppendError, ReadError};
+use thalweg_log::AppendError;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::partition_end::Reason;
 use thalweg_proto::internal::v1::{PartitionEnd, ReplicateHello, ReplicateRequest};
-use thalweg_runtime::{Shutdown, blocking};
+use thalweg_runtime::Shutdown;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -73,7 +73,7 @@ pub(super) struct TaskContext {
     pub throttle: Throttle,
 }
 
-type Repaired = (u32, LeaderEpoch, Result<bool, ReadError>);
+type Repaired = (u32, LeaderEpoch, Result<bool, Failure>);
 type Repairing = Pin<Box<dyn Future<Output = Repaired> + Send>>;
 
 /// The task of one stream.
@@ -91,6 +91,8 @@ pub(super) struct StreamTask {
     flushes: Arc<Waiter>,
     marked: Vec<u32>,
     repairs: FuturesUnordered<Repairing>,
+    // Repairs that need the object store. They must not hold up the others.
+    starts: FuturesUnordered<Repairing>,
     to_repair: VecDeque<(u32, LeaderEpoch, Repair)>,
 }
 
@@ -148,6 +150,7 @@ impl StreamTask {
             flushes: Waiter::new(),
             marked: Vec::new(),
             repairs: FuturesUnordered::new(),
+            starts: FuturesUnordered::new(),
             to_repair: VecDeque::new(),
         }
     }
@@ -308,6 +311,7 @@ impl StreamTask {
             }
             () = self.flushes.marked() => self.take_flushes(),
             Some((key, epoch, result)) = self.repairs.next() => self.repaired(key, epoch, result),
+            Some((key, epoch, result)) = self.starts.next() => self.repaired(key, epoch, result),
             () = self.contact.asked() => {}
             () = replicas.room_on_disks(), if !has_room => {}
             message = inbound.next(), if has_room => {
@@ -461,6 +465,7 @@ impl StreamTask {
                 End::Diverging(LeaderEpoch(at.epoch), Offset(at.end_offset))
             }
             Some(Reason::OutOfRange(range)) => End::OutOfRange(Offset(range.log_start_offset)),
+            Some(Reason::UploadedEnd(end)) => End::Uploaded(Offset(*end)),
             Some(Reason::Error(error)) => {
                 let error = ApiError::from_proto(error);
                 tracing::debug!(%partition, leader = %self.leader, %error, "the leader sends no more");
@@ -486,32 +491,16 @@ impl StreamTask {
             && let Some((key, epoch, repair)) = self.to_repair.pop_front()
         {
             let Some(followed) = self.followed.get(&key) else { continue };
-            let partition = Arc::clone(&followed.partition);
-            let replicas = Arc::clone(&self.shared.seams.replicas);
-            let work = async move {
-                let name = partition.topic_partition().clone();
-                let mended = blocking::run(move || {
-                    if let Repair::Cut(leader_epoch, end) = repair {
-                        replicas.keep_committed(&partition, (leader_epoch, end))?;
-                    }
-                    apply::repair(partition.log(), epoch, repair)
-                });
-                let mended = mended.await;
-                // The work panicked, or the process ends. The log cannot be trusted then.
-                let failed =
-                    |_| Err(ReadError::Storage(thalweg_log::StorageError::LogFailed { partition: name }));
-                (key, epoch, mended.unwrap_or_else(failed))
-            };
-            self.repairs.push(Box::pin(work));
+            let (replicas, partition) =
+                (Arc::clone(&self.shared.seams.replicas), Arc::clone(&followed.partition));
+            let work =
+                apply::repair(replicas, partition, epoch, repair).map(move |result| (key, epoch, result));
+            let running = if matches!(repair, Repair::StartAtTier(_)) { &self.starts } else { &self.repairs };
+            running.push(Box::pin(work));
         }
     }
 
-    fn repaired(&mut self, key: u32, epoch: LeaderEpoch, result: Result<bool, ReadError>) {
-        if let (Err(error), Some(followed)) = (&result, self.followed.get(&key)) {
-            let partition = followed.partition.topic_partition();
-            tracing::warn!(%partition, %error, "the log could not be repaired as the leader asked");
-        }
-        let result = result.map_err(|error| apply::of_repair(&error));
+    fn repaired(&mut self, key: u32, epoch: LeaderEpoch, result: Result<bool, Failure>) {
         self.stream.repaired(key, epoch, result, Instant::now());
         self.begin_repairs();
     }

@@ -6,6 +6,7 @@ use crate::replicas::{FollowersLog, Lookup, Partition};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::metadata::command::BrokerRef;
+use thalweg_core::metadata::tier::TierState;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::replication::ReplicaProgress;
 use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -185,6 +186,9 @@ fn divergence(partition: &Partition, wanted: &internal::FollowPartition) -> Opti
     let last_epoch = LeaderEpoch(wanted.last_epoch);
     // Read the end before the epochs, because both only grow.
     let end = log.log_end_offset();
+    if let Some(reason) = start_in_store(partition, offset, last_epoch) {
+        return Some(reason);
+    }
     if offset < log.log_start_offset() || (last_epoch < LeaderEpoch(0) && offset > end) {
         return Some(out_of_range(partition, offset));
     }
@@ -206,8 +210,34 @@ fn divergence(partition: &Partition, wanted: &internal::FollowPartition) -> Opti
     }
 }
 
+/// The answer to a follower that must begin its log at the end of the object store. `None` if it need not.
+fn start_in_store(partition: &Partition, offset: Offset, last_epoch: LeaderEpoch) -> Option<Reason> {
+    let local_start = partition.log().log_start_offset();
+    let tier = partition.tier_state().filter(TierState::may_have_records)?;
+    if tier.is_outdated || tier.end < local_start {
+        let wait = ApiError::new(
+            ErrorCode::OffsetNotAvailable,
+            "the leader is looking for its old records in the object store",
+        );
+        return (offset < local_start).then(|| Reason::Error(wait.to_proto()));
+    }
+    let must_start = if last_epoch < LeaderEpoch(0) {
+        offset < tier.end
+    } else {
+        // The epochs on this disk do not show whether older records of the follower are those in the store.
+        let is_older =
+            partition.log().epochs().entries().first().is_some_and(|first| last_epoch < first.epoch);
+        let is_known = local_start <= tier.start || (tier.end, tier.last_epoch) == (local_start, last_epoch);
+        offset < local_start || (is_older && !is_known)
+    };
+    must_start.then_some(Reason::UploadedEnd(tier.end.get()))
+}
+
 /// The answer to a follower whose next offset is not in the leader's log.
 pub fn out_of_range(partition: &Partition, requested: Offset) -> Reason {
+    if let Some(reason) = start_in_store(partition, requested, LeaderEpoch::NONE) {
+        return reason;
+    }
     Reason::OutOfRange(thalweg_proto::internal::OffsetRange {
         requested: requested.get(),
         log_start_offset: partition.log().log_start_offset().get(),

@@ -411,7 +411,7 @@ impl Feed {
                 // No timer runs for a high watermark that does not move. Its next move marks the slot.
                 followed.registration.want_high_watermark();
             }
-            let (high_watermark, log_start) = (log.high_watermark(), log.log_start_offset());
+            let (high_watermark, log_start) = (log.high_watermark(), partition.log_start());
             if high_watermark > followed.high_watermark || log_start > followed.log_start {
                 return Some(followed.news(slot, high_watermark, log_start, Vec::new()));
             }
@@ -444,6 +444,8 @@ impl Followed {
             }
             self.partition_epoch = Some(epoch);
         }
+        // Each replica decides for itself what it keeps of the records in the object store.
+        let read = read.map(|read| TailRead { log_start_offset: partition.log_start(), ..read });
         read.map_err(|error| match error {
             ReadError::OffsetOutOfRange { requested, .. } => out_of_range(partition, requested),
             error => {

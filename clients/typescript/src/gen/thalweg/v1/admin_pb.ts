@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/admin.proto.
  */
 export const file_thalweg_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChZ0aGFsd2VnL3YxL2FkbWluLnByb3RvEgp0aGFsd2VnLnYxIlIKE0NyZWF0ZVRvcGljc1JlcXVlc3QSJAoGdG9waWNzGAEgAygLMhQudGhhbHdlZy52MS5OZXdUb3BpYxIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIqQCCghOZXdUb3BpYxIMCgRuYW1lGAEgASgJEhcKCnBhcnRpdGlvbnMYAiABKAVIAIgBARIfChJyZXBsaWNhdGlvbl9mYWN0b3IYAyABKAVIAYgBARIyCgdjb25maWdzGAQgAygLMiEudGhhbHdlZy52MS5OZXdUb3BpYy5Db25maWdzRW50cnkSMgoLYXNzaWdubWVudHMYBSADKAsyHS50aGFsd2VnLnYxLlJlcGxpY2FBc3NpZ25tZW50EhIKCnJlcXVlc3RfaWQYBiABKAkaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDQoLX3BhcnRpdGlvbnNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciInChFSZXBsaWNhQXNzaWdubWVudBISCgpicm9rZXJfaWRzGAEgAygFImAKFENyZWF0ZVRvcGljc1Jlc3BvbnNlEi4KB3Jlc3VsdHMYASADKAsyHS50aGFsd2VnLnYxLkNyZWF0ZVRvcGljUmVzdWx0EhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQimgEKEUNyZWF0ZVRvcGljUmVzdWx0EgwKBG5hbWUYASABKAkSIAoFdG9waWMYAiABKAsyES50aGFsd2VnLnYxLlRvcGljEiAKBWVycm9yGAMgASgLMhEudGhhbHdlZy52MS5FcnJvchIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSGgoScmVwbGljYXRpb25fZmFjdG9yGAUgASgFIjsKE0RlbGV0ZVRvcGljc1JlcXVlc3QSDQoFbmFtZXMYASADKAkSFQoNdmFsaWRhdGVfb25seRgCIAEoCCJgChREZWxldGVUb3BpY3NSZXNwb25zZRIuCgdyZXN1bHRzGAEgAygLMh0udGhhbHdlZy52MS5EZWxldGVUb3BpY1Jlc3VsdBIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEIkMKEURlbGV0ZVRvcGljUmVzdWx0EgwKBG5hbWUYASABKAkSIAoFZXJyb3IYAiABKAsyES50aGFsd2VnLnYxLkVycm9yIoMBChFMaXN0VG9waWNzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKA0SEgoKcGFnZV90b2tlbhgCIAEoCRIYChBpbmNsdWRlX2ludGVybmFsGAMgASgIEhUKDW5hbWVfY29udGFpbnMYBCABKAkSFgoOb25seV91bmhlYWx0aHkYBSABKAgiVwoSTGlzdFRvcGljc1Jlc3BvbnNlEigKBnRvcGljcxgBIAMoCzIYLnRoYWx3ZWcudjEuVG9waWNMaXN0aW5nEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJ1CgxUb3BpY0xpc3RpbmcSDAoEbmFtZRgBIAEoCRIQCgh0b3BpY19pZBgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKAUSGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgFEhAKCGludGVybmFsGAUgASgIIiYKFURlc2NyaWJlVG9waWNzUmVxdWVzdBINCgVuYW1lcxgBIAMoCSJKChZEZXNjcmliZVRvcGljc1Jlc3BvbnNlEjAKB3Jlc3VsdHMYASADKAsyHy50aGFsd2VnLnYxLkRlc2NyaWJlVG9waWNSZXN1bHQiZwoTRGVzY3JpYmVUb3BpY1Jlc3VsdBIMCgRuYW1lGAEgASgJEiAKBXRvcGljGAIgASgLMhEudGhhbHdlZy52MS5Ub3BpYxIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3Ii4QEKBVRvcGljEgwKBG5hbWUYASABKAkSEAoIdG9waWNfaWQYAiABKAkSKQoKcGFydGl0aW9ucxgDIAMoCzIVLnRoYWx3ZWcudjEuUGFydGl0aW9uEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIvCgdjb25maWdzGAUgAygLMh4udGhhbHdlZy52MS5Ub3BpYy5Db25maWdzRW50cnkSEAoIaW50ZXJuYWwYBiABKAgaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi1QEKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSEQoJbGVhZGVyX2lkGAIgASgFEhQKDGxlYWRlcl9lcG9jaBgDIAEoBRIXCg9wYXJ0aXRpb25fZXBvY2gYBCABKAUSEAoIcmVwbGljYXMYBSADKAUSCwoDaXNyGAYgAygFEiAKGGVsaWdpYmxlX2xlYWRlcl9yZXBsaWNhcxgHIAMoBRIXCg9hZGRpbmdfcmVwbGljYXMYCCADKAUSGQoRcmVtb3ZpbmdfcmVwbGljYXMYCSADKAUijQEKF0NyZWF0ZVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhgKEHRvdGFsX3BhcnRpdGlvbnMYAiABKAUSMgoLYXNzaWdubWVudHMYAyADKAsyHS50aGFsd2VnLnYxLlJlcGxpY2FBc3NpZ25tZW50EhUKDXZhbGlkYXRlX29ubHkYBCABKAgiVgoYQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEudGhhbHdlZy52MS5Ub3BpYxIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEIicKFkRlc2NyaWJlQ29uZmlnc1JlcXVlc3QSDQoFdG9waWMYASABKAkiQwoXRGVzY3JpYmVDb25maWdzUmVzcG9uc2USKAoHY29uZmlncxgBIAMoCzIXLnRoYWx3ZWcudjEuQ29uZmlnRW50cnkifQoLQ29uZmlnRW50cnkSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCRIVCg1kZWZhdWx0X3ZhbHVlGAMgASgJEhUKDWlzX292ZXJyaWRkZW4YBCABKAgSDAoEdW5pdBgFIAEoCRIVCg1kb2N1bWVudGF0aW9uGAYgASgJIq0BChNBbHRlckNvbmZpZ3NSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjUKA3NldBgCIAMoCzIoLnRoYWx3ZWcudjEuQWx0ZXJDb25maWdzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEioAEKFEFsdGVyQ29uZmlnc1Jlc3BvbnNlEj4KB2NvbmZpZ3MYASADKAsyLS50aGFsd2VnLnYxLkFsdGVyQ29uZmlnc1Jlc3BvbnNlLkNvbmZpZ3NFbnRyeRIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEGi4KDENvbmZpZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIoMBChREZWxldGVSZWNvcmRzUmVxdWVzdBI2CgpwYXJ0aXRpb25zGAEgAygLMiIudGhhbHdlZy52MS5EZWxldGVSZWNvcmRzUGFydGl0aW9uEiQKB3JvdXRpbmcYAiABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSDQoFZm9yY2UYAyABKAgiUQoWRGVsZXRlUmVjb3Jkc1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJJChVEZWxldGVSZWNvcmRzUmVzcG9uc2USMAoHcmVzdWx0cxgBIAMoCzIfLnRoYWx3ZWcudjEuRGVsZXRlUmVjb3Jkc1Jlc3VsdCJzChNEZWxldGVSZWNvcmRzUmVzdWx0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAMgASgDEiAKBWVycm9yGAQgASgLMhEudGhhbHdlZy52MS5FcnJvciIyCg5Ub3BpY1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUiVgoTRWxlY3RMZWFkZXJzUmVxdWVzdBIuCgpwYXJ0aXRpb25zGAEgAygLMhoudGhhbHdlZy52MS5Ub3BpY1BhcnRpdGlvbhIPCgd1bmNsZWFuGAIgASgIIl0KFEVsZWN0TGVhZGVyc1Jlc3BvbnNlEisKB2VsZWN0ZWQYASADKAsyGi50aGFsd2VnLnYxLlRvcGljUGFydGl0aW9uEhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQibAoZUmVhc3NpZ25QYXJ0aXRpb25zUmVxdWVzdBI4Cg1yZWFzc2lnbm1lbnRzGAEgAygLMiEudGhhbHdlZy52MS5QYXJ0aXRpb25SZWFzc2lnbm1lbnQSFQoNdmFsaWRhdGVfb25seRgCIAEoCCJLChVQYXJ0aXRpb25SZWFzc2lnbm1lbnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhAKCHJlcGxpY2FzGAMgAygFImMKGlJlYXNzaWduUGFydGl0aW9uc1Jlc3BvbnNlEisKB3Jlc3VsdHMYASADKAsyGi50aGFsd2VnLnYxLlJlYXNzaWduUmVzdWx0EhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQiZgoOUmVhc3NpZ25SZXN1bHQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiAKBWVycm9yGAMgASgLMhEudGhhbHdlZy52MS5FcnJvchIQCghvYnN0YWNsZRgEIAEoCSJYChhMaXN0UmVhc3NpZ25tZW50c1JlcXVlc3QSDgoGdG9waWNzGAEgAygJEhMKC2FmdGVyX3RvcGljGAIgASgJEhcKD2FmdGVyX3BhcnRpdGlvbhgDIAEoBSJfChlMaXN0UmVhc3NpZ25tZW50c1Jlc3BvbnNlEi8KDXJlYXNzaWdubWVudHMYASADKAsyGC50aGFsd2VnLnYxLlJlYXNzaWdubWVudBIRCgl0cnVuY2F0ZWQYAiABKAgiyAEKDFJlYXNzaWdubWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIcmVwbGljYXMYAyADKAUSFwoPYWRkaW5nX3JlcGxpY2FzGAQgAygFEhkKEXJlbW92aW5nX3JlcGxpY2FzGAUgAygFEhYKCWxvZ19ieXRlcxgGIAEoBEgAiAEBEhAKA2xhZxgHIAEoBEgBiAEBEhAKCG9ic3RhY2xlGAggASgJQgwKCl9sb2dfYnl0ZXNCBgoEX2xhZyI3ChJEcmFpbkJyb2tlclJlcXVlc3QSEQoJYnJva2VyX2lkGAEgASgFEg4KBmNhbmNlbBgCIAEoCCJZChNEcmFpbkJyb2tlclJlc3BvbnNlEhUKDXJlcGxpY2FzX2xlZnQYASABKA0SGAoQbWV0YWRhdGFfdmVyc2lvbhgCIAEoBBIRCglvYnN0YWNsZXMYAyADKAkiLAoXVW5yZWdpc3RlckJyb2tlclJlcXVlc3QSEQoJYnJva2VyX2lkGAEgASgFIjQKGFVucmVnaXN0ZXJCcm9rZXJSZXNwb25zZRIYChBtZXRhZGF0YV92ZXJzaW9uGAEgASgEIjYKHFVucmVnaXN0ZXJDb29yZGluYXRvclJlcXVlc3QSFgoOY29vcmRpbmF0b3JfaWQYASABKAUiOQodVW5yZWdpc3RlckNvb3JkaW5hdG9yUmVzcG9uc2USGAoQbWV0YWRhdGFfdmVyc2lvbhgBIAEoBCI0Cg9BZGRWb3RlclJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIQCghlbmRwb2ludBgCIAEoCSIiChBBZGRWb3RlclJlc3BvbnNlEg4KBnZvdGVycxgBIAMoBCIlChJSZW1vdmVWb3RlclJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCIlChNSZW1vdmVWb3RlclJlc3BvbnNlEg4KBnZvdGVycxgBIAMoBCIZChdEZXNjcmliZUZlYXR1cmVzUmVxdWVzdCKIAQoYRGVzY3JpYmVGZWF0dXJlc1Jlc3BvbnNlEg0KBWxldmVsGAEgASgNEhQKDG5ld2VzdF9sZXZlbBgCIAEoDRItCglwcm9jZXNzZXMYAyADKAsyGi50aGFsd2VnLnYxLkZlYXR1cmVTdXBwb3J0EhgKEG1ldGFkYXRhX3ZlcnNpb24YBCABKAQiiAEKDkZlYXR1cmVTdXBwb3J0EiUKBGtpbmQYASABKA4yFy50aGFsd2VnLnYxLlByb2Nlc3NLaW5kEgoKAmlkGAIgASgEEg0KBWtub3duGAMgASgIEhEKCW1pbl9sZXZlbBgEIAEoDRIRCgltYXhfbGV2ZWwYBSABKA0SDgoGZmVuY2VkGAYgASgIIj4KFlVwZ3JhZGVGZWF0dXJlc1JlcXVlc3QSDQoFbGV2ZWwYASABKA0SFQoNdmFsaWRhdGVfb25seRgCIAEoCCJaChdVcGdyYWRlRmVhdHVyZXNSZXNwb25zZRINCgVsZXZlbBgBIAEoDRIWCg5wcmV2aW91c19sZXZlbBgCIAEoDRIYChBtZXRhZGF0YV92ZXJzaW9uGAMgASgEIhUKE0xpc3RTZXRBc2lkZVJlcXVlc3QiPgoUTGlzdFNldEFzaWRlUmVzcG9uc2USJgoEZGF0YRgBIAMoCzIYLnRoYWx3ZWcudjEuU2V0QXNpZGVEYXRhIo8BCgxTZXRBc2lkZURhdGESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEhEKCWJyb2tlcl9pZBgEIAEoBRIMCgRwYXRoGAUgASgJEhEKCWxvZ19ieXRlcxgGIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYByABKAgiUwoWUmVzdG9yZVNldEFzaWRlUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSEAoIbmV3X25hbWUYAiABKAkSFwoPd2l0aG91dF9taXNzaW5nGAMgASgIImcKF1Jlc3RvcmVTZXRBc2lkZVJlc3BvbnNlEjIKB3Jlc3VsdHMYASADKAsyIS50aGFsd2VnLnYxLlJlc3RvcmVTZXRBc2lkZVJlc3VsdBIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEImEKFVJlc3RvcmVTZXRBc2lkZVJlc3VsdBINCgV0b3BpYxgBIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAiABKA0SIAoFZXJyb3IYAyABKAsyES50aGFsd2VnLnYxLkVycm9yIicKFURlbGV0ZVNldEFzaWRlUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkiKQoWRGVsZXRlU2V0QXNpZGVSZXNwb25zZRIPCgdkZWxldGVkGAEgASgNKn8KC1Byb2Nlc3NLaW5kEhwKGFBST0NFU1NfS0lORF9VTlNQRUNJRklFRBAAEhsKF1BST0NFU1NfS0lORF9DT05UUk9MTEVSEAESFwoTUFJPQ0VTU19LSU5EX0JST0tFUhACEhwKGFBST0NFU1NfS0lORF9DT09SRElOQVRPUhADMs8OCgxBZG1pblNlcnZpY2USUQoMQ3JlYXRlVG9waWNzEh8udGhhbHdlZy52MS5DcmVhdGVUb3BpY3NSZXF1ZXN0GiAudGhhbHdlZy52MS5DcmVhdGVUb3BpY3NSZXNwb25zZRJRCgxEZWxldGVUb3BpY3MSHy50aGFsd2VnLnYxLkRlbGV0ZVRvcGljc1JlcXVlc3QaIC50aGFsd2VnLnYxLkRlbGV0ZVRvcGljc1Jlc3BvbnNlEksKCkxpc3RUb3BpY3MSHS50aGFsd2VnLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4udGhhbHdlZy52MS5MaXN0VG9waWNzUmVzcG9uc2USVwoORGVzY3JpYmVUb3BpY3MSIS50aGFsd2VnLnYxLkRlc2NyaWJlVG9waWNzUmVxdWVzdBoiLnRoYWx3ZWcudjEuRGVzY3JpYmVUb3BpY3NSZXNwb25zZRJdChBDcmVhdGVQYXJ0aXRpb25zEiMudGhhbHdlZy52MS5DcmVhdGVQYXJ0aXRpb25zUmVxdWVzdBokLnRoYWx3ZWcudjEuQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEloKD0Rlc2NyaWJlQ29uZmlncxIiLnRoYWx3ZWcudjEuRGVzY3JpYmVDb25maWdzUmVxdWVzdBojLnRoYWx3ZWcudjEuRGVzY3JpYmVDb25maWdzUmVzcG9uc2USUQoMQWx0ZXJDb25maWdzEh8udGhhbHdlZy52MS5BbHRlckNvbmZpZ3NSZXF1ZXN0GiAudGhhbHdlZy52MS5BbHRlckNvbmZpZ3NSZXNwb25zZRJUCg1EZWxldGVSZWNvcmRzEiAudGhhbHdlZy52MS5EZWxldGVSZWNvcmRzUmVxdWVzdBohLnRoYWx3ZWcudjEuRGVsZXRlUmVjb3Jkc1Jlc3BvbnNlElEKDEVsZWN0TGVhZGVycxIfLnRoYWx3ZWcudjEuRWxlY3RMZWFkZXJzUmVxdWVzdBogLnRoYWx3ZWcudjEuRWxlY3RMZWFkZXJzUmVzcG9uc2USYwoSUmVhc3NpZ25QYXJ0aXRpb25zEiUudGhhbHdlZy52MS5SZWFzc2lnblBhcnRpdGlvbnNSZXF1ZXN0GiYudGhhbHdlZy52MS5SZWFzc2lnblBhcnRpdGlvbnNSZXNwb25zZRJgChFMaXN0UmVhc3NpZ25tZW50cxIkLnRoYWx3ZWcudjEuTGlzdFJlYXNzaWdubWVudHNSZXF1ZXN0GiUudGhhbHdlZy52MS5MaXN0UmVhc3NpZ25tZW50c1Jlc3BvbnNlEk4KC0RyYWluQnJva2VyEh4udGhhbHdlZy52MS5EcmFpbkJyb2tlclJlcXVlc3QaHy50aGFsd2VnLnYxLkRyYWluQnJva2VyUmVzcG9uc2USXQoQVW5yZWdpc3RlckJyb2tlchIjLnRoYWx3ZWcudjEuVW5yZWdpc3RlckJyb2tlclJlcXVlc3QaJC50aGFsd2VnLnYxLlVucmVnaXN0ZXJCcm9rZXJSZXNwb25zZRJsChVVbnJlZ2lzdGVyQ29vcmRpbmF0b3ISKC50aGFsd2VnLnYxLlVucmVnaXN0ZXJDb29yZGluYXRvclJlcXVlc3QaKS50aGFsd2VnLnYxLlVucmVnaXN0ZXJDb29yZGluYXRvclJlc3BvbnNlEkUKCEFkZFZvdGVyEhsudGhhbHdlZy52MS5BZGRWb3RlclJlcXVlc3QaHC50aGFsd2VnLnYxLkFkZFZvdGVyUmVzcG9uc2USTgoLUmVtb3ZlVm90ZXISHi50aGFsd2VnLnYxLlJlbW92ZVZvdGVyUmVxdWVzdBofLnRoYWx3ZWcudjEuUmVtb3ZlVm90ZXJSZXNwb25zZRJRCgxMaXN0U2V0QXNpZGUSHy50aGFsd2VnLnYxLkxpc3RTZXRBc2lkZVJlcXVlc3QaIC50aGFsd2VnLnYxLkxpc3RTZXRBc2lkZVJlc3BvbnNlEloKD1Jlc3RvcmVTZXRBc2lkZRIiLnRoYWx3ZWcudjEuUmVzdG9yZVNldEFzaWRlUmVxdWVzdBojLnRoYWx3ZWcudjEuUmVzdG9yZVNldEFzaWRlUmVzcG9uc2USVwoORGVsZXRlU2V0QXNpZGUSIS50aGFsd2VnLnYxLkRlbGV0ZVNldEFzaWRlUmVxdWVzdBoiLnRoYWx3ZWcudjEuRGVsZXRlU2V0QXNpZGVSZXNwb25zZRJdChBEZXNjcmliZUZlYXR1cmVzEiMudGhhbHdlZy52MS5EZXNjcmliZUZlYXR1cmVzUmVxdWVzdBokLnRoYWx3ZWcudjEuRGVzY3JpYmVGZWF0dXJlc1Jlc3BvbnNlEloKD1VwZ3JhZGVGZWF0dXJlcxIiLnRoYWx3ZWcudjEuVXBncmFkZUZlYXR1cmVzUmVxdWVzdBojLnRoYWx3ZWcudjEuVXBncmFkZUZlYXR1cmVzUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
+  fileDesc("ChZ0aGFsd2VnL3YxL2FkbWluLnByb3RvEgp0aGFsd2VnLnYxIlIKE0NyZWF0ZVRvcGljc1JlcXVlc3QSJAoGdG9waWNzGAEgAygLMhQudGhhbHdlZy52MS5OZXdUb3BpYxIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIqQCCghOZXdUb3BpYxIMCgRuYW1lGAEgASgJEhcKCnBhcnRpdGlvbnMYAiABKAVIAIgBARIfChJyZXBsaWNhdGlvbl9mYWN0b3IYAyABKAVIAYgBARIyCgdjb25maWdzGAQgAygLMiEudGhhbHdlZy52MS5OZXdUb3BpYy5Db25maWdzRW50cnkSMgoLYXNzaWdubWVudHMYBSADKAsyHS50aGFsd2VnLnYxLlJlcGxpY2FBc3NpZ25tZW50EhIKCnJlcXVlc3RfaWQYBiABKAkaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCDQoLX3BhcnRpdGlvbnNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciInChFSZXBsaWNhQXNzaWdubWVudBISCgpicm9rZXJfaWRzGAEgAygFImAKFENyZWF0ZVRvcGljc1Jlc3BvbnNlEi4KB3Jlc3VsdHMYASADKAsyHS50aGFsd2VnLnYxLkNyZWF0ZVRvcGljUmVzdWx0EhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQimgEKEUNyZWF0ZVRvcGljUmVzdWx0EgwKBG5hbWUYASABKAkSIAoFdG9waWMYAiABKAsyES50aGFsd2VnLnYxLlRvcGljEiAKBWVycm9yGAMgASgLMhEudGhhbHdlZy52MS5FcnJvchIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSGgoScmVwbGljYXRpb25fZmFjdG9yGAUgASgFIjsKE0RlbGV0ZVRvcGljc1JlcXVlc3QSDQoFbmFtZXMYASADKAkSFQoNdmFsaWRhdGVfb25seRgCIAEoCCJgChREZWxldGVUb3BpY3NSZXNwb25zZRIuCgdyZXN1bHRzGAEgAygLMh0udGhhbHdlZy52MS5EZWxldGVUb3BpY1Jlc3VsdBIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEIkMKEURlbGV0ZVRvcGljUmVzdWx0EgwKBG5hbWUYASABKAkSIAoFZXJyb3IYAiABKAsyES50aGFsd2VnLnYxLkVycm9yIoMBChFMaXN0VG9waWNzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKA0SEgoKcGFnZV90b2tlbhgCIAEoCRIYChBpbmNsdWRlX2ludGVybmFsGAMgASgIEhUKDW5hbWVfY29udGFpbnMYBCABKAkSFgoOb25seV91bmhlYWx0aHkYBSABKAgiVwoSTGlzdFRvcGljc1Jlc3BvbnNlEigKBnRvcGljcxgBIAMoCzIYLnRoYWx3ZWcudjEuVG9waWNMaXN0aW5nEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJ1CgxUb3BpY0xpc3RpbmcSDAoEbmFtZRgBIAEoCRIQCgh0b3BpY19pZBgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKAUSGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgFEhAKCGludGVybmFsGAUgASgIIiYKFURlc2NyaWJlVG9waWNzUmVxdWVzdBINCgVuYW1lcxgBIAMoCSJKChZEZXNjcmliZVRvcGljc1Jlc3BvbnNlEjAKB3Jlc3VsdHMYASADKAsyHy50aGFsd2VnLnYxLkRlc2NyaWJlVG9waWNSZXN1bHQiZwoTRGVzY3JpYmVUb3BpY1Jlc3VsdBIMCgRuYW1lGAEgASgJEiAKBXRvcGljGAIgASgLMhEudGhhbHdlZy52MS5Ub3BpYxIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3Ii4QEKBVRvcGljEgwKBG5hbWUYASABKAkSEAoIdG9waWNfaWQYAiABKAkSKQoKcGFydGl0aW9ucxgDIAMoCzIVLnRoYWx3ZWcudjEuUGFydGl0aW9uEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIvCgdjb25maWdzGAUgAygLMh4udGhhbHdlZy52MS5Ub3BpYy5Db25maWdzRW50cnkSEAoIaW50ZXJuYWwYBiABKAgaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi1QEKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSEQoJbGVhZGVyX2lkGAIgASgFEhQKDGxlYWRlcl9lcG9jaBgDIAEoBRIXCg9wYXJ0aXRpb25fZXBvY2gYBCABKAUSEAoIcmVwbGljYXMYBSADKAUSCwoDaXNyGAYgAygFEiAKGGVsaWdpYmxlX2xlYWRlcl9yZXBsaWNhcxgHIAMoBRIXCg9hZGRpbmdfcmVwbGljYXMYCCADKAUSGQoRcmVtb3ZpbmdfcmVwbGljYXMYCSADKAUijQEKF0NyZWF0ZVBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhgKEHRvdGFsX3BhcnRpdGlvbnMYAiABKAUSMgoLYXNzaWdubWVudHMYAyADKAsyHS50aGFsd2VnLnYxLlJlcGxpY2FBc3NpZ25tZW50EhUKDXZhbGlkYXRlX29ubHkYBCABKAgiVgoYQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEiAKBXRvcGljGAEgASgLMhEudGhhbHdlZy52MS5Ub3BpYxIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEIicKFkRlc2NyaWJlQ29uZmlnc1JlcXVlc3QSDQoFdG9waWMYASABKAkiQwoXRGVzY3JpYmVDb25maWdzUmVzcG9uc2USKAoHY29uZmlncxgBIAMoCzIXLnRoYWx3ZWcudjEuQ29uZmlnRW50cnkifQoLQ29uZmlnRW50cnkSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCRIVCg1kZWZhdWx0X3ZhbHVlGAMgASgJEhUKDWlzX292ZXJyaWRkZW4YBCABKAgSDAoEdW5pdBgFIAEoCRIVCg1kb2N1bWVudGF0aW9uGAYgASgJIq0BChNBbHRlckNvbmZpZ3NSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEjUKA3NldBgCIAMoCzIoLnRoYWx3ZWcudjEuQWx0ZXJDb25maWdzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEioAEKFEFsdGVyQ29uZmlnc1Jlc3BvbnNlEj4KB2NvbmZpZ3MYASADKAsyLS50aGFsd2VnLnYxLkFsdGVyQ29uZmlnc1Jlc3BvbnNlLkNvbmZpZ3NFbnRyeRIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEGi4KDENvbmZpZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIoMBChREZWxldGVSZWNvcmRzUmVxdWVzdBI2CgpwYXJ0aXRpb25zGAEgAygLMiIudGhhbHdlZy52MS5EZWxldGVSZWNvcmRzUGFydGl0aW9uEiQKB3JvdXRpbmcYAiABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSDQoFZm9yY2UYAyABKAgiUQoWRGVsZXRlUmVjb3Jkc1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJJChVEZWxldGVSZWNvcmRzUmVzcG9uc2USMAoHcmVzdWx0cxgBIAMoCzIfLnRoYWx3ZWcudjEuRGVsZXRlUmVjb3Jkc1Jlc3VsdCJzChNEZWxldGVSZWNvcmRzUmVzdWx0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAMgASgDEiAKBWVycm9yGAQgASgLMhEudGhhbHdlZy52MS5FcnJvciIyCg5Ub3BpY1BhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUiVgoTRWxlY3RMZWFkZXJzUmVxdWVzdBIuCgpwYXJ0aXRpb25zGAEgAygLMhoudGhhbHdlZy52MS5Ub3BpY1BhcnRpdGlvbhIPCgd1bmNsZWFuGAIgASgIIl0KFEVsZWN0TGVhZGVyc1Jlc3BvbnNlEisKB2VsZWN0ZWQYASADKAsyGi50aGFsd2VnLnYxLlRvcGljUGFydGl0aW9uEhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQibAoZUmVhc3NpZ25QYXJ0aXRpb25zUmVxdWVzdBI4Cg1yZWFzc2lnbm1lbnRzGAEgAygLMiEudGhhbHdlZy52MS5QYXJ0aXRpb25SZWFzc2lnbm1lbnQSFQoNdmFsaWRhdGVfb25seRgCIAEoCCJLChVQYXJ0aXRpb25SZWFzc2lnbm1lbnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhAKCHJlcGxpY2FzGAMgAygFImMKGlJlYXNzaWduUGFydGl0aW9uc1Jlc3BvbnNlEisKB3Jlc3VsdHMYASADKAsyGi50aGFsd2VnLnYxLlJlYXNzaWduUmVzdWx0EhgKEG1ldGFkYXRhX3ZlcnNpb24YAiABKAQiZgoOUmVhc3NpZ25SZXN1bHQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiAKBWVycm9yGAMgASgLMhEudGhhbHdlZy52MS5FcnJvchIQCghvYnN0YWNsZRgEIAEoCSJYChhMaXN0UmVhc3NpZ25tZW50c1JlcXVlc3QSDgoGdG9waWNzGAEgAygJEhMKC2FmdGVyX3RvcGljGAIgASgJEhcKD2FmdGVyX3BhcnRpdGlvbhgDIAEoBSJfChlMaXN0UmVhc3NpZ25tZW50c1Jlc3BvbnNlEi8KDXJlYXNzaWdubWVudHMYASADKAsyGC50aGFsd2VnLnYxLlJlYXNzaWdubWVudBIRCgl0cnVuY2F0ZWQYAiABKAgiyAEKDFJlYXNzaWdubWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIcmVwbGljYXMYAyADKAUSFwoPYWRkaW5nX3JlcGxpY2FzGAQgAygFEhkKEXJlbW92aW5nX3JlcGxpY2FzGAUgAygFEhYKCWxvZ19ieXRlcxgGIAEoBEgAiAEBEhAKA2xhZxgHIAEoBEgBiAEBEhAKCG9ic3RhY2xlGAggASgJQgwKCl9sb2dfYnl0ZXNCBgoEX2xhZyI3ChJEcmFpbkJyb2tlclJlcXVlc3QSEQoJYnJva2VyX2lkGAEgASgFEg4KBmNhbmNlbBgCIAEoCCJZChNEcmFpbkJyb2tlclJlc3BvbnNlEhUKDXJlcGxpY2FzX2xlZnQYASABKA0SGAoQbWV0YWRhdGFfdmVyc2lvbhgCIAEoBBIRCglvYnN0YWNsZXMYAyADKAkiLAoXVW5yZWdpc3RlckJyb2tlclJlcXVlc3QSEQoJYnJva2VyX2lkGAEgASgFIjQKGFVucmVnaXN0ZXJCcm9rZXJSZXNwb25zZRIYChBtZXRhZGF0YV92ZXJzaW9uGAEgASgEIjYKHFVucmVnaXN0ZXJDb29yZGluYXRvclJlcXVlc3QSFgoOY29vcmRpbmF0b3JfaWQYASABKAUiOQodVW5yZWdpc3RlckNvb3JkaW5hdG9yUmVzcG9uc2USGAoQbWV0YWRhdGFfdmVyc2lvbhgBIAEoBCI0Cg9BZGRWb3RlclJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIQCghlbmRwb2ludBgCIAEoCSIiChBBZGRWb3RlclJlc3BvbnNlEg4KBnZvdGVycxgBIAMoBCIlChJSZW1vdmVWb3RlclJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBCIlChNSZW1vdmVWb3RlclJlc3BvbnNlEg4KBnZvdGVycxgBIAMoBCIZChdEZXNjcmliZUZlYXR1cmVzUmVxdWVzdCKIAQoYRGVzY3JpYmVGZWF0dXJlc1Jlc3BvbnNlEg0KBWxldmVsGAEgASgNEhQKDG5ld2VzdF9sZXZlbBgCIAEoDRItCglwcm9jZXNzZXMYAyADKAsyGi50aGFsd2VnLnYxLkZlYXR1cmVTdXBwb3J0EhgKEG1ldGFkYXRhX3ZlcnNpb24YBCABKAQiiAEKDkZlYXR1cmVTdXBwb3J0EiUKBGtpbmQYASABKA4yFy50aGFsd2VnLnYxLlByb2Nlc3NLaW5kEgoKAmlkGAIgASgEEg0KBWtub3duGAMgASgIEhEKCW1pbl9sZXZlbBgEIAEoDRIRCgltYXhfbGV2ZWwYBSABKA0SDgoGZmVuY2VkGAYgASgIIj4KFlVwZ3JhZGVGZWF0dXJlc1JlcXVlc3QSDQoFbGV2ZWwYASABKA0SFQoNdmFsaWRhdGVfb25seRgCIAEoCCJaChdVcGdyYWRlRmVhdHVyZXNSZXNwb25zZRINCgVsZXZlbBgBIAEoDRIWCg5wcmV2aW91c19sZXZlbBgCIAEoDRIYChBtZXRhZGF0YV92ZXJzaW9uGAMgASgEIhUKE0xpc3RTZXRBc2lkZVJlcXVlc3QiPgoUTGlzdFNldEFzaWRlUmVzcG9uc2USJgoEZGF0YRgBIAMoCzIYLnRoYWx3ZWcudjEuU2V0QXNpZGVEYXRhIo8BCgxTZXRBc2lkZURhdGESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEhEKCWJyb2tlcl9pZBgEIAEoBRIMCgRwYXRoGAUgASgJEhEKCWxvZ19ieXRlcxgGIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYByABKAgiUwoWUmVzdG9yZVNldEFzaWRlUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSEAoIbmV3X25hbWUYAiABKAkSFwoPd2l0aG91dF9taXNzaW5nGAMgASgIImcKF1Jlc3RvcmVTZXRBc2lkZVJlc3BvbnNlEjIKB3Jlc3VsdHMYASADKAsyIS50aGFsd2VnLnYxLlJlc3RvcmVTZXRBc2lkZVJlc3VsdBIYChBtZXRhZGF0YV92ZXJzaW9uGAIgASgEImEKFVJlc3RvcmVTZXRBc2lkZVJlc3VsdBINCgV0b3BpYxgBIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAiABKA0SIAoFZXJyb3IYAyABKAsyES50aGFsd2VnLnYxLkVycm9yIicKFURlbGV0ZVNldEFzaWRlUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkiKQoWRGVsZXRlU2V0QXNpZGVSZXNwb25zZRIPCgdkZWxldGVkGAEgASgNIkEKF0xpc3RTdG9yZWRUb3BpY3NSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEgoKcGFnZV90b2tlbhgCIAEoCSJcChhMaXN0U3RvcmVkVG9waWNzUmVzcG9uc2USJwoGdG9waWNzGAEgAygLMhcudGhhbHdlZy52MS5TdG9yZWRUb3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkitQEKC1N0b3JlZFRvcGljEhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAkSDAoEbmFtZRgDIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYBCABKAUSDQoFYnl0ZXMYBSABKAQSEwoLc2F2ZWRfYXRfbXMYBiABKAMSEwoLZ3JvdXBfY291bnQYByABKA0SIAoFZXJyb3IYCCABKAsyES50aGFsd2VnLnYxLkVycm9yIocBChlSZXN0b3JlU3RvcmVkVG9waWNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSEAoIdG9waWNfaWQYAiABKAkSDAoEbmFtZRgDIAEoCRIfChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAVIAIgBAUIVChNfcmVwbGljYXRpb25fZmFjdG9yIp0BChpSZXN0b3JlU3RvcmVkVG9waWNSZXNwb25zZRIMCgRuYW1lGAEgASgJEjEKCnBhcnRpdGlvbnMYAiADKAsyHS50aGFsd2VnLnYxLlJlc3RvcmVkUGFydGl0aW9uEikKBmdyb3VwcxgDIAMoCzIZLnRoYWx3ZWcudjEuUmVzdG9yZWRHcm91cBITCgtzYXZlZF9hdF9tcxgEIAEoAyKDAQoRUmVzdG9yZWRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgFEhQKDHN0YXJ0X29mZnNldBgCIAEoAxISCgplbmRfb2Zmc2V0GAMgASgDEhgKEGtub3duX2VuZF9vZmZzZXQYBCABKAMSFwoPbGFzdF93cml0dGVuX21zGAUgASgDIl0KDVJlc3RvcmVkR3JvdXASEAoIZ3JvdXBfaWQYASABKAkSGAoQcGFydGl0aW9uc19haGVhZBgCIAEoDRIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IiEwoRQ2xhaW1TdG9yZVJlcXVlc3QiKQoSQ2xhaW1TdG9yZVJlc3BvbnNlEhMKC290aGVyX3VzZXJzGAEgASgNKn8KC1Byb2Nlc3NLaW5kEhwKGFBST0NFU1NfS0lORF9VTlNQRUNJRklFRBAAEhsKF1BST0NFU1NfS0lORF9DT05UUk9MTEVSEAESFwoTUFJPQ0VTU19LSU5EX0JST0tFUhACEhwKGFBST0NFU1NfS0lORF9DT09SRElOQVRPUhADMuAQCgxBZG1pblNlcnZpY2USUQoMQ3JlYXRlVG9waWNzEh8udGhhbHdlZy52MS5DcmVhdGVUb3BpY3NSZXF1ZXN0GiAudGhhbHdlZy52MS5DcmVhdGVUb3BpY3NSZXNwb25zZRJRCgxEZWxldGVUb3BpY3MSHy50aGFsd2VnLnYxLkRlbGV0ZVRvcGljc1JlcXVlc3QaIC50aGFsd2VnLnYxLkRlbGV0ZVRvcGljc1Jlc3BvbnNlEksKCkxpc3RUb3BpY3MSHS50aGFsd2VnLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4udGhhbHdlZy52MS5MaXN0VG9waWNzUmVzcG9uc2USVwoORGVzY3JpYmVUb3BpY3MSIS50aGFsd2VnLnYxLkRlc2NyaWJlVG9waWNzUmVxdWVzdBoiLnRoYWx3ZWcudjEuRGVzY3JpYmVUb3BpY3NSZXNwb25zZRJdChBDcmVhdGVQYXJ0aXRpb25zEiMudGhhbHdlZy52MS5DcmVhdGVQYXJ0aXRpb25zUmVxdWVzdBokLnRoYWx3ZWcudjEuQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEloKD0Rlc2NyaWJlQ29uZmlncxIiLnRoYWx3ZWcudjEuRGVzY3JpYmVDb25maWdzUmVxdWVzdBojLnRoYWx3ZWcudjEuRGVzY3JpYmVDb25maWdzUmVzcG9uc2USUQoMQWx0ZXJDb25maWdzEh8udGhhbHdlZy52MS5BbHRlckNvbmZpZ3NSZXF1ZXN0GiAudGhhbHdlZy52MS5BbHRlckNvbmZpZ3NSZXNwb25zZRJUCg1EZWxldGVSZWNvcmRzEiAudGhhbHdlZy52MS5EZWxldGVSZWNvcmRzUmVxdWVzdBohLnRoYWx3ZWcudjEuRGVsZXRlUmVjb3Jkc1Jlc3BvbnNlElEKDEVsZWN0TGVhZGVycxIfLnRoYWx3ZWcudjEuRWxlY3RMZWFkZXJzUmVxdWVzdBogLnRoYWx3ZWcudjEuRWxlY3RMZWFkZXJzUmVzcG9uc2USYwoSUmVhc3NpZ25QYXJ0aXRpb25zEiUudGhhbHdlZy52MS5SZWFzc2lnblBhcnRpdGlvbnNSZXF1ZXN0GiYudGhhbHdlZy52MS5SZWFzc2lnblBhcnRpdGlvbnNSZXNwb25zZRJgChFMaXN0UmVhc3NpZ25tZW50cxIkLnRoYWx3ZWcudjEuTGlzdFJlYXNzaWdubWVudHNSZXF1ZXN0GiUudGhhbHdlZy52MS5MaXN0UmVhc3NpZ25tZW50c1Jlc3BvbnNlEk4KC0RyYWluQnJva2VyEh4udGhhbHdlZy52MS5EcmFpbkJyb2tlclJlcXVlc3QaHy50aGFsd2VnLnYxLkRyYWluQnJva2VyUmVzcG9uc2USXQoQVW5yZWdpc3RlckJyb2tlchIjLnRoYWx3ZWcudjEuVW5yZWdpc3RlckJyb2tlclJlcXVlc3QaJC50aGFsd2VnLnYxLlVucmVnaXN0ZXJCcm9rZXJSZXNwb25zZRJsChVVbnJlZ2lzdGVyQ29vcmRpbmF0b3ISKC50aGFsd2VnLnYxLlVucmVnaXN0ZXJDb29yZGluYXRvclJlcXVlc3QaKS50aGFsd2VnLnYxLlVucmVnaXN0ZXJDb29yZGluYXRvclJlc3BvbnNlEkUKCEFkZFZvdGVyEhsudGhhbHdlZy52MS5BZGRWb3RlclJlcXVlc3QaHC50aGFsd2VnLnYxLkFkZFZvdGVyUmVzcG9uc2USTgoLUmVtb3ZlVm90ZXISHi50aGFsd2VnLnYxLlJlbW92ZVZvdGVyUmVxdWVzdBofLnRoYWx3ZWcudjEuUmVtb3ZlVm90ZXJSZXNwb25zZRJRCgxMaXN0U2V0QXNpZGUSHy50aGFsd2VnLnYxLkxpc3RTZXRBc2lkZVJlcXVlc3QaIC50aGFsd2VnLnYxLkxpc3RTZXRBc2lkZVJlc3BvbnNlEloKD1Jlc3RvcmVTZXRBc2lkZRIiLnRoYWx3ZWcudjEuUmVzdG9yZVNldEFzaWRlUmVxdWVzdBojLnRoYWx3ZWcudjEuUmVzdG9yZVNldEFzaWRlUmVzcG9uc2USVwoORGVsZXRlU2V0QXNpZGUSIS50aGFsd2VnLnYxLkRlbGV0ZVNldEFzaWRlUmVxdWVzdBoiLnRoYWx3ZWcudjEuRGVsZXRlU2V0QXNpZGVSZXNwb25zZRJdChBMaXN0U3RvcmVkVG9waWNzEiMudGhhbHdlZy52MS5MaXN0U3RvcmVkVG9waWNzUmVxdWVzdBokLnRoYWx3ZWcudjEuTGlzdFN0b3JlZFRvcGljc1Jlc3BvbnNlEmMKElJlc3RvcmVTdG9yZWRUb3BpYxIlLnRoYWx3ZWcudjEuUmVzdG9yZVN0b3JlZFRvcGljUmVxdWVzdBomLnRoYWx3ZWcudjEuUmVzdG9yZVN0b3JlZFRvcGljUmVzcG9uc2USSwoKQ2xhaW1TdG9yZRIdLnRoYWx3ZWcudjEuQ2xhaW1TdG9yZVJlcXVlc3QaHi50aGFsd2VnLnYxLkNsYWltU3RvcmVSZXNwb25zZRJdChBEZXNjcmliZUZlYXR1cmVzEiMudGhhbHdlZy52MS5EZXNjcmliZUZlYXR1cmVzUmVxdWVzdBokLnRoYWx3ZWcudjEuRGVzY3JpYmVGZWF0dXJlc1Jlc3BvbnNlEloKD1VwZ3JhZGVGZWF0dXJlcxIiLnRoYWx3ZWcudjEuVXBncmFkZUZlYXR1cmVzUmVxdWVzdBojLnRoYWx3ZWcudjEuVXBncmFkZUZlYXR1cmVzUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
 
 /**
  * Topics to create.
@@ -2005,6 +2005,337 @@ export const DeleteSetAsideResponseSchema: GenMessage<DeleteSetAsideResponse> = 
   messageDesc(file_thalweg_v1_admin, 59);
 
 /**
+ * Which topics of the object store to list.
+ *
+ * @generated from message thalweg.v1.ListStoredTopicsRequest
+ */
+export type ListStoredTopicsRequest = Message<"thalweg.v1.ListStoredTopicsRequest"> & {
+  /**
+   * Only those of the cluster with this id. Default: those of all clusters.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * The next_page_token of the previous page. Default: the first page.
+   *
+   * @generated from field: string page_token = 2;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message thalweg.v1.ListStoredTopicsRequest.
+ * Use `create(ListStoredTopicsRequestSchema)` to create a new message.
+ */
+export const ListStoredTopicsRequestSchema: GenMessage<ListStoredTopicsRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 60);
+
+/**
+ * Up to 1,000 topics of the object store.
+ *
+ * @generated from message thalweg.v1.ListStoredTopicsResponse
+ */
+export type ListStoredTopicsResponse = Message<"thalweg.v1.ListStoredTopicsResponse"> & {
+  /**
+   * The topics, ordered by cluster id and topic id.
+   *
+   * @generated from field: repeated thalweg.v1.StoredTopic topics = 1;
+   */
+  topics: StoredTopic[];
+
+  /**
+   * Set if there may be more topics.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message thalweg.v1.ListStoredTopicsResponse.
+ * Use `create(ListStoredTopicsResponseSchema)` to create a new message.
+ */
+export const ListStoredTopicsResponseSchema: GenMessage<ListStoredTopicsResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 61);
+
+/**
+ * A topic in the object store.
+ *
+ * @generated from message thalweg.v1.StoredTopic
+ */
+export type StoredTopic = Message<"thalweg.v1.StoredTopic"> & {
+  /**
+   * The id of the cluster that has uploaded it.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * Its id in that cluster.
+   *
+   * @generated from field: string topic_id = 2;
+   */
+  topicId: string;
+
+  /**
+   * Its name in that cluster. Empty if its description cannot be read.
+   *
+   * @generated from field: string name = 3;
+   */
+  name: string;
+
+  /**
+   * The number of its partitions.
+   *
+   * @generated from field: int32 partition_count = 4;
+   */
+  partitionCount: number;
+
+  /**
+   * The size of its uploaded batches at the time of the description, in bytes.
+   *
+   * @generated from field: uint64 bytes = 5;
+   */
+  bytes: bigint;
+
+  /**
+   * When its description and the offsets of its groups last changed in the store, in milliseconds since the Unix epoch.
+   *
+   * @generated from field: int64 saved_at_ms = 6;
+   */
+  savedAtMs: bigint;
+
+  /**
+   * The number of groups whose offsets are saved.
+   *
+   * @generated from field: uint32 group_count = 7;
+   */
+  groupCount: number;
+
+  /**
+   * Why its description cannot be read.
+   *
+   * @generated from field: thalweg.v1.Error error = 8;
+   */
+  error?: Error | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.StoredTopic.
+ * Use `create(StoredTopicSchema)` to create a new message.
+ */
+export const StoredTopicSchema: GenMessage<StoredTopic> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 62);
+
+/**
+ * A topic of the object store to restore.
+ *
+ * @generated from message thalweg.v1.RestoreStoredTopicRequest
+ */
+export type RestoreStoredTopicRequest = Message<"thalweg.v1.RestoreStoredTopicRequest"> & {
+  /**
+   * See StoredTopic.cluster_id.
+   *
+   * @generated from field: string cluster_id = 1;
+   */
+  clusterId: string;
+
+  /**
+   * See StoredTopic.topic_id.
+   *
+   * @generated from field: string topic_id = 2;
+   */
+  topicId: string;
+
+  /**
+   * The name of the new topic. Default: its old name.
+   *
+   * @generated from field: string name = 3;
+   */
+  name: string;
+
+  /**
+   * The number of replicas of each partition. Default: as before, but at most the number of live brokers.
+   *
+   * @generated from field: optional int32 replication_factor = 4;
+   */
+  replicationFactor?: number | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.RestoreStoredTopicRequest.
+ * Use `create(RestoreStoredTopicRequestSchema)` to create a new message.
+ */
+export const RestoreStoredTopicRequestSchema: GenMessage<RestoreStoredTopicRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 63);
+
+/**
+ * What was restored.
+ *
+ * @generated from message thalweg.v1.RestoreStoredTopicResponse
+ */
+export type RestoreStoredTopicResponse = Message<"thalweg.v1.RestoreStoredTopicResponse"> & {
+  /**
+   * The name of the new topic.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * One entry for each partition.
+   *
+   * @generated from field: repeated thalweg.v1.RestoredPartition partitions = 2;
+   */
+  partitions: RestoredPartition[];
+
+  /**
+   * One entry for each group that had offsets.
+   *
+   * @generated from field: repeated thalweg.v1.RestoredGroup groups = 3;
+   */
+  groups: RestoredGroup[];
+
+  /**
+   * See StoredTopic.saved_at_ms.
+   *
+   * @generated from field: int64 saved_at_ms = 4;
+   */
+  savedAtMs: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.RestoreStoredTopicResponse.
+ * Use `create(RestoreStoredTopicResponseSchema)` to create a new message.
+ */
+export const RestoreStoredTopicResponseSchema: GenMessage<RestoreStoredTopicResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 64);
+
+/**
+ * The restored records of a partition.
+ *
+ * @generated from message thalweg.v1.RestoredPartition
+ */
+export type RestoredPartition = Message<"thalweg.v1.RestoredPartition"> & {
+  /**
+   * The partition.
+   *
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * The first offset.
+   *
+   * @generated from field: int64 start_offset = 2;
+   */
+  startOffset: bigint;
+
+  /**
+   * The offset after the last restored record. New records begin there.
+   *
+   * @generated from field: int64 end_offset = 3;
+   */
+  endOffset: bigint;
+
+  /**
+   * The end that the partition had at saved_at_ms; -1 if it is not known. The records from end_offset to there were not
+   * in the store, and neither were any later ones.
+   *
+   * @generated from field: int64 known_end_offset = 4;
+   */
+  knownEndOffset: bigint;
+
+  /**
+   * When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
+   *
+   * @generated from field: int64 last_written_ms = 5;
+   */
+  lastWrittenMs: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.RestoredPartition.
+ * Use `create(RestoredPartitionSchema)` to create a new message.
+ */
+export const RestoredPartitionSchema: GenMessage<RestoredPartition> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 65);
+
+/**
+ * The restored offsets of a group.
+ *
+ * @generated from message thalweg.v1.RestoredGroup
+ */
+export type RestoredGroup = Message<"thalweg.v1.RestoredGroup"> & {
+  /**
+   * The group's id.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * In how many partitions the group was ahead of the restored records. It continues at their end.
+   *
+   * @generated from field: uint32 partitions_ahead = 2;
+   */
+  partitionsAhead: number;
+
+  /**
+   * Why its offsets were not restored, for example because it has members.
+   *
+   * @generated from field: thalweg.v1.Error error = 3;
+   */
+  error?: Error | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.RestoredGroup.
+ * Use `create(RestoredGroupSchema)` to create a new message.
+ */
+export const RestoredGroupSchema: GenMessage<RestoredGroup> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 66);
+
+/**
+ * Claims this cluster's folder in the object store.
+ *
+ * @generated from message thalweg.v1.ClaimStoreRequest
+ */
+export type ClaimStoreRequest = Message<"thalweg.v1.ClaimStoreRequest"> & {
+};
+
+/**
+ * Describes the message thalweg.v1.ClaimStoreRequest.
+ * Use `create(ClaimStoreRequestSchema)` to create a new message.
+ */
+export const ClaimStoreRequestSchema: GenMessage<ClaimStoreRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 67);
+
+/**
+ * The folder is claimed.
+ *
+ * @generated from message thalweg.v1.ClaimStoreResponse
+ */
+export type ClaimStoreResponse = Message<"thalweg.v1.ClaimStoreResponse"> & {
+  /**
+   * The number of other histories or clusters that had used it.
+   *
+   * @generated from field: uint32 other_users = 1;
+   */
+  otherUsers: number;
+};
+
+/**
+ * Describes the message thalweg.v1.ClaimStoreResponse.
+ * Use `create(ClaimStoreResponseSchema)` to create a new message.
+ */
+export const ClaimStoreResponseSchema: GenMessage<ClaimStoreResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_admin, 68);
+
+/**
  * The kind of a process of the cluster.
  *
  * @generated from enum thalweg.v1.ProcessKind
@@ -2262,6 +2593,41 @@ export const AdminService: GenService<{
     methodKind: "unary";
     input: typeof DeleteSetAsideRequestSchema;
     output: typeof DeleteSetAsideResponseSchema;
+  },
+  /**
+   * Lists the topics that the brokers' object store holds, of all clusters that use it.
+   * Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
+   *
+   * @generated from rpc thalweg.v1.AdminService.ListStoredTopics
+   */
+  listStoredTopics: {
+    methodKind: "unary";
+    input: typeof ListStoredTopicsRequestSchema;
+    output: typeof ListStoredTopicsResponseSchema;
+  },
+  /**
+   * Creates a topic from the object store, with its offsets, its settings and the offsets of its groups. The records
+   * are not copied. Answers when this broker knows the topic.
+   * Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
+   *
+   * @generated from rpc thalweg.v1.AdminService.RestoreStoredTopic
+   */
+  restoreStoredTopic: {
+    methodKind: "unary";
+    input: typeof RestoreStoredTopicRequestSchema;
+    output: typeof RestoreStoredTopicResponseSchema;
+  },
+  /**
+   * Says that no other cluster uses this cluster's folder in the object store. After a restore of the controllers, and
+   * beside a copy of the cluster, the brokers delete no object until this call.
+   * Errors: UNAVAILABLE.
+   *
+   * @generated from rpc thalweg.v1.AdminService.ClaimStore
+   */
+  claimStore: {
+    methodKind: "unary";
+    input: typeof ClaimStoreRequestSchema;
+    output: typeof ClaimStoreResponseSchema;
   },
   /**
    * Returns the feature level in force, and the levels that each process supports.

@@ -1,0 +1,45 @@
+//! Sends changes of what is known about the object store to the controllers.
+
+use super::ControllerLink;
+use futures_util::FutureExt;
+use std::sync::Arc;
+use thalweg_client::controllers::{Controllers, Repeat, timed};
+use thalweg_core::metadata::Command;
+use thalweg_core::metadata::codec::encode_command;
+use thalweg_core::metadata::tier::TierChange;
+use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_partition::Engine;
+use thalweg_partition::tier::TierContext;
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1 as internal;
+
+/// What the partition engine needs for its work with the store.
+pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> Arc<TierContext> {
+    let (own_engine, own_link) = (Arc::clone(engine), Arc::clone(link));
+    let propose = move |change| propose(Arc::clone(&own_engine), Arc::clone(&own_link), change).boxed();
+    Arc::new(TierContext {
+        engine: Arc::clone(engine),
+        own_epoch: link.watch_epoch(),
+        propose: Box::new(propose),
+    })
+}
+
+async fn propose(engine: Arc<Engine>, link: Arc<ControllerLink>, change: TierChange) -> Result<(), ApiError> {
+    let repeat = if matches!(change, TierChange::Restore { .. }) { Repeat::IfRefused } else { Repeat::Safe };
+    let command = encode_command(&Command::Tier(change))
+        .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
+    let (request, within) =
+        (internal::ChangeTierRequest { command: command.into() }, link.intervals().controller_call);
+    let answer = link.controllers().call(repeat, within, |target| {
+        let (mut client, request) = (Controllers::client(&target.channel), timed(request.clone(), within));
+        async move { Ok(client.change_tier(request).await?.into_inner()) }
+    });
+    let (version, mut applied) = (MetadataVersion(answer.await?.metadata_version), engine.replicas.watch());
+    match tokio::time::timeout(within, applied.wait_for(|applied| *applied >= version)).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(ApiError::new(
+            ErrorCode::RequestTimedOut,
+            "the change was made, but this broker has not applied it in time",
+        )),
+    }
+}

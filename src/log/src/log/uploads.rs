@@ -1,0 +1,117 @@
+//! What a log needs if its old segments are also in an object store. The log itself knows only its own disk: its start
+//! is the first local offset.
+
+use super::producers::{self, Unread};
+use super::{Log, aborts::Aborted};
+use crate::error::ReadError;
+use crate::leader_epoch::LeaderEpochs;
+use crate::{LogRead, ReadBound};
+use std::sync::PoisonError;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use thalweg_core::batch::{BatchHeader, BatchIter};
+use thalweg_core::{Moment, Offset, Timestamp};
+
+/// What is known about the copies in the store.
+#[derive(Debug, Default)]
+pub(super) struct Uploads {
+    /// Whether the store has older records. Retention must then leave no gap behind them.
+    has_older_records: AtomicBool,
+    /// The records below this offset are safe in the store.
+    end: AtomicI64,
+}
+
+/// The rest of a closed segment whose transactions are all decided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NextUpload {
+    /// The offset after its last record.
+    pub end: Offset,
+    /// When that record was written.
+    pub last_written: Timestamp,
+}
+
+impl Log {
+    /// Says whether the object store has records of the partition, or may have some.
+    pub fn set_has_remote_records(&self, has_some: bool) {
+        self.uploads.has_older_records.store(has_some, Ordering::Release);
+    }
+
+    /// Lets retention delete the segments below `end`, because the object store has their records.
+    pub fn set_uploaded_end(&self, end: Offset) {
+        self.uploads.end.store(end.get(), Ordering::Release);
+    }
+
+    /// Retention deletes no record from this offset on.
+    pub(super) fn kept_from(&self) -> Offset {
+        match self.config().local_retention.is_some()
+            || self.uploads.has_older_records.load(Ordering::Acquire)
+        {
+            true => Offset(self.uploads.end.load(Ordering::Acquire)).max(self.log_start_offset()),
+            false => Offset(i64::MAX),
+        }
+    }
+
+    /// The offset below which all segments exceed the limits of the whole partition, uploaded or not.
+    pub fn expired_end(&self, now: Moment) -> Result<Offset, ReadError> {
+        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let _appender = self.appender();
+        let count = self.beyond_retention(self.config().total_retention(), Offset(i64::MAX), now)?;
+        Ok(self.segments().get(count).map_or(self.log_end_offset(), |segment| segment.base()))
+    }
+
+    /// What can be uploaded from `from` on, if anything.
+    pub fn next_upload(&self, from: Offset, now: Timestamp) -> Option<NextUpload> {
+        self.next_closed(from, now).filter(|next| next.end <= self.last_stable_offset())
+    }
+
+    /// Like [`Log::next_upload`], also if the segment has open transactions or is not committed.
+    pub fn next_closed(&self, from: Offset, now: Timestamp) -> Option<NextUpload> {
+        let segments = self.segments();
+        let next = segments.partition_point(|segment| segment.base() <= from);
+        let (segment, end) = (segments.get(next.checked_sub(1)?)?, segments.get(next)?.base());
+        Some(NextUpload { end, last_written: segment.last_written(now) })
+    }
+
+    /// The size of the segments that have records from `from` on.
+    pub fn bytes_from(&self, from: Offset) -> u64 {
+        let segments = self.segments();
+        let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
+        segments[first..].iter().map(|segment| segment.size()).sum()
+    }
+
+    /// The leader epochs of the records on this disk.
+    pub fn epochs(&self) -> LeaderEpochs {
+        self.appender().epochs.epochs().clone()
+    }
+
+    /// The state of the producers at the start of a segment, as the bytes of a snapshot. Blocks for file I/O.
+    pub fn producers_at(&self, base: Offset) -> Result<Vec<u8>, ReadError> {
+        let _maintenance = self.maintenance.lock().unwrap_or_else(PoisonError::into_inner);
+        let segments = self.segments();
+        let at = segments.binary_search_by_key(&base, |segment| segment.base()).map_err(|_| {
+            let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
+            ReadError::OffsetOutOfRange { requested: base, log_start, log_end }
+        })?;
+        match producers::producers_before(&self.location, &segments, at)? {
+            (producers, None) => Ok(producers.encode().bytes().to_vec()),
+            (_, Some(Unread { segment, error: Some(error) })) => Err(self.with_damage(segment, error)),
+            (_, Some(Unread { segment, error: None })) => Err(self.damaged_from(segment, segment)),
+        }
+    }
+}
+
+impl LogRead {
+    /// Removes what a reader with this bound must not see, from batches as they are stored. `aborted` must have their
+    /// aborted transactions if the bound is stable.
+    pub fn hide(&mut self, bound: ReadBound) {
+        if !bound.hides() {
+            return;
+        }
+        let aborted = Aborted::new(std::mem::take(&mut self.aborted));
+        let is_hidden = |header: &BatchHeader| header.attributes.is_control() || aborted.contains(header);
+        let batches = || BatchIter::new(&self.data).flatten();
+        if batches().any(|batch| is_hidden(&batch.header)) {
+            let visible = batches().filter(|batch| !is_hidden(&batch.header));
+            self.data = Vec::from_iter(visible.map(|batch| batch.bytes)).concat().into();
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! [`Leader`]: what the leader of a partition does with the object store. It does one thing at a time, so it never
+//! deletes what it is about to commit.
+
+use super::RemoteStore;
+use super::task::{StepError, TierContext, raise_start};
+use crate::replicas::Partition;
+use crate::topic_settings::RemoteStorage;
+use std::sync::Arc;
+use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{LeaderEpoch, Offset, Retriable};
+use thalweg_runtime::blocking;
+use thalweg_tier::{Key, Listing, Manifest, Retention, TierError};
+use tokio::time::Instant;
+
+/// The time from a commit to the next sweep, in long intervals.
+const SWEEP_AFTER_COMMIT: u32 = 10;
+/// The longest time between two sweeps, in long intervals.
+const SWEEP_AT_LEAST: u32 = 24 * 60;
+
+/// The leader of a partition in one epoch.
+pub(super) struct Leader<'a> {
+    pub context: &'a TierContext,
+    pub store: &'a RemoteStore,
+    pub partition: &'a Arc<Partition>,
+    pub epoch: LeaderEpoch,
+    /// The highest number of a manifest that was seen in the folder.
+    pub last_number: u64,
+    next_sweep: Instant,
+    /// How many segments could not be repaired, and when to try them again.
+    pub unrepaired: (usize, Instant),
+    /// Objects that nothing needs, and from when on they may be deleted.
+    pub unused: Option<(Instant, Vec<Key>)>,
+}
+
+impl<'a> Leader<'a> {
+    pub fn new(
+        context: &'a TierContext,
+        store: &'a RemoteStore,
+        partition: &'a Arc<Partition>,
+        epoch: LeaderEpoch,
+    ) -> Self {
+        let next_sweep = Instant::now() + store.long_interval() * SWEEP_AFTER_COMMIT;
+        Leader {
+            context,
+            store,
+            partition,
+            epoch,
+            last_number: 0,
+            next_sweep,
+            unrepaired: (0, Instant::now()),
+            unused: None,
+        }
+    }
+
+    /// The subject of the problem about a partition's lost records in the store.
+    pub fn damage_subject(partition: &Partition) -> String {
+        format!("{} in the object store", partition.topic_partition())
+    }
+
+    /// What the metadata says now.
+    pub fn state(&self) -> TierState {
+        self.partition.tier_state().unwrap_or(TierState::EMPTY)
+    }
+
+    /// Does what is due. Returns whether more can be uploaded at once.
+    pub async fn step(&mut self) -> Result<bool, StepError> {
+        let mode = self.partition.role().settings.remote_storage;
+        if !self.partition.uses_store() && self.state().manifest.is_none() {
+            return Ok(false);
+        }
+        if planted(Bug::SweepAfterRestore) && self.state().is_outdated && self.state().manifest.is_none() {
+            thalweg_tier::topics::purge(self.store.objects(), self.store.owner(), self.partition.topic_id())
+                .await?;
+        }
+        let mut manifest = self.current_manifest().await?;
+        if mode == RemoteStorage::Deleting && self.state().has_records() {
+            let start = self.partition.log().log_start_offset().max(self.state().start);
+            manifest = self.commit(Manifest::new(manifest.folder().clone(), start), None).await?;
+        }
+        if self.partition.uses_store() {
+            self.expire(&manifest).await?;
+        }
+        if manifest.start() < self.state().start {
+            manifest = self.commit(Manifest::clone(&manifest), None).await?;
+        }
+        manifest = self.close_gap(manifest).await?;
+        manifest = self.repair(manifest).await?;
+        self.sweep(&manifest).await?;
+        if mode != RemoteStorage::Uploading {
+            return Ok(false);
+        }
+        let manifest = self.partition.manifest().await?;
+        self.upload(&manifest).await
+    }
+
+    /// Commits a new start if the oldest records exceed `retention.ms` or `retention.bytes`.
+    async fn expire(&self, manifest: &Arc<Manifest>) -> Result<(), StepError> {
+        let (log, state, now) =
+            (Arc::clone(self.partition.log()), self.state(), self.context.engine.clock.latest());
+        let limits = log.config().total_retention();
+        let mut manifest = Arc::clone(manifest);
+        if manifest.start() < state.start {
+            Arc::make_mut(&mut manifest).raise_start(state.start);
+        }
+        // A local segment that is partly uploaded does not count. So no record counts twice.
+        let end = manifest.end();
+        let after = match log.next_closed(Offset(end.get() - 1), now.steady) {
+            Some(next) => log.bytes_from(next.end),
+            None if log.log_start_offset() >= end => log.size_bytes(),
+            None => 0,
+        };
+        let mut start = Retention { millis: limits.millis, bytes: limits.bytes }.start(&manifest, after, now);
+        if start >= end && log.size_bytes() > 0 {
+            start = start.max(blocking::run(move || log.expired_end(now)).await?.map_err(TierError::from)?);
+        }
+        Ok(raise_start(self.context, self.partition, start).await?)
+    }
+
+    /// Stores a manifest and commits it. `last_epoch` replaces what it says about its last record.
+    pub async fn commit(
+        &mut self,
+        mut manifest: Manifest,
+        last_epoch: Option<LeaderEpoch>,
+    ) -> Result<Arc<Manifest>, StepError> {
+        let before = self.state();
+        manifest.raise_start(before.start);
+        let number = self.last_number.max(before.manifest.map_or(0, |id| id.number)).saturating_add(1);
+        let id = ManifestId { number, leader_epoch: self.epoch, attempt: rand::random() };
+        let manifest = Arc::new(manifest.store(self.store.objects(), id).await?);
+        let mut state = manifest.state();
+        let as_before = (state.end == before.end && before.has_records()).then_some(before.last_epoch);
+        state.last_epoch = last_epoch.or(as_before).unwrap_or(state.last_epoch);
+        // Go on until the outcome is known. A later sweep would delete the objects of a commit that is still under way.
+        loop {
+            let by = self.context.leader(self.partition, self.epoch)?;
+            let Err(error) =
+                (self.context.propose)(TierChange::Commit { by, replaces: before.manifest, state }).await
+            else {
+                break;
+            };
+            let leads = self.partition.leading().is_some_and(|role| role.leader_epoch == self.epoch);
+            if error.retriable() == Retriable::No || !leads {
+                return Err(error.into());
+            }
+            tokio::time::sleep(self.store.interval()).await;
+        }
+        self.partition.remote().keep(Arc::clone(&manifest));
+        self.next_sweep =
+            self.next_sweep.min(Instant::now() + self.store.long_interval() * SWEEP_AFTER_COMMIT);
+        Ok(manifest)
+    }
+
+    /// Lists the folder if that is due: notes lost objects, and deletes unused ones when their readers have had time.
+    async fn sweep(&mut self, manifest: &Manifest) -> Result<(), StepError> {
+        let (store, now) = (self.store, Instant::now());
+        if let Some((_, keys)) = self.unused.as_ref().filter(|(from, _)| *from <= now && store.may_delete()) {
+            let _turn = store.turn().await;
+            if store.may_delete() {
+                thalweg_tier::delete(store.objects(), keys.clone()).await?;
+                self.unused = None;
+            }
+        }
+        if now < self.next_sweep || manifest.id().is_none() {
+            return Ok(());
+        }
+        let listing = {
+            let _turn = store.turn().await;
+            Listing::of(store.objects(), manifest.folder().clone()).await?
+        };
+        listing.incomplete(manifest).for_each(|id| self.partition.remote().note_damage(id.clone()));
+        self.next_sweep = now + store.long_interval() * SWEEP_AT_LEAST;
+        if !listing.has(manifest) {
+            let mut again = manifest.clone();
+            again.forget_pages();
+            return self.commit(again, None).await.map(drop);
+        }
+        // After a loss of metadata, a replica may need later segments until they are uploaded again.
+        let kept_from = if self.partition.uses_store() { manifest.end() } else { Offset(i64::MAX) };
+        let keys = listing.unused(manifest, self.epoch, kept_from);
+        self.unused = (!keys.is_empty()).then(|| (Instant::now() + store.long_interval(), keys));
+        Ok(())
+    }
+}

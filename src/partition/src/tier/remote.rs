@@ -1,0 +1,202 @@
+//! What a replica knows about the records of its partition in the object store.
+
+use super::RemoteStore;
+use crate::replicas::Partition;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use thalweg_core::metadata::tier::{ManifestId, TierState};
+use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_log::Log;
+use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
+
+/// The most damaged segments that a partition remembers. It finds the others again later.
+const MAX_DAMAGED: usize = 1_000;
+
+/// The store and the loaded manifest of one replica.
+#[derive(Debug, Default)]
+pub(crate) struct Remote {
+    store: OnceLock<Arc<RemoteStore>>,
+    /// Boxed, because most partitions have no records in the store.
+    known: Mutex<Option<Box<Known>>>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// A committed manifest. It may not be the newest.
+    manifest: Option<Arc<Manifest>>,
+    loading: Option<(ManifestId, Loading)>,
+    /// Segments whose objects are damaged or missing.
+    damaged: Vec<SegmentId>,
+}
+
+type Loading = Shared<BoxFuture<'static, Result<Arc<Manifest>, TierError>>>;
+
+/// How far the uploads of a partition are behind.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct UploadLag {
+    /// The size of the segments that are not uploaded, with the active one.
+    pub bytes: u64,
+    /// How long ago the oldest closed one of them was last written, in milliseconds.
+    pub millis: u64,
+}
+
+impl Remote {
+    pub fn set_store(&self, store: &Arc<RemoteStore>) {
+        self.store.get_or_init(|| Arc::clone(store));
+    }
+
+    /// The broker's store.
+    pub fn store(&self) -> Result<&Arc<RemoteStore>, TierError> {
+        self.store.get().ok_or_else(|| {
+            TierError::Unavailable("this broker was started without --object-store".to_owned())
+        })
+    }
+
+    /// The manifest that was loaded last.
+    pub fn loaded(&self) -> Option<Arc<Manifest>> {
+        self.known().as_ref()?.manifest.clone()
+    }
+
+    /// Keeps a committed manifest, unless a later one is here.
+    pub(super) fn keep(&self, manifest: Arc<Manifest>) {
+        let mut known = self.known();
+        let known = known.get_or_insert_default();
+        if known.manifest.as_ref().is_none_or(|before| before.id() < manifest.id()) {
+            known
+                .damaged
+                .retain(|id| manifest.segments_from(id.base).iter().take(2).any(|segment| segment.id == *id));
+            known.manifest = Some(manifest);
+        }
+    }
+
+    pub fn note_damage(&self, id: SegmentId) {
+        let mut known = self.known();
+        let damaged = &mut known.get_or_insert_default().damaged;
+        if damaged.len() < MAX_DAMAGED && !damaged.contains(&id) {
+            damaged.push(id);
+        }
+    }
+
+    /// The segments whose objects were found to be damaged or missing.
+    pub(super) fn damaged(&self) -> Vec<SegmentId> {
+        self.known().as_ref().map(|known| known.damaged.clone()).unwrap_or_default()
+    }
+
+    /// Forgets the damage of a segment that can be read again.
+    pub(super) fn forget_damage(&self, id: &SegmentId) {
+        self.known().iter_mut().for_each(|known| known.damaged.retain(|other| other != id));
+    }
+
+    fn known(&self) -> MutexGuard<'_, Option<Box<Known>>> {
+        // Each field is valid by itself.
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Partition {
+    /// What the metadata says about the records in the object store.
+    pub fn tier_state(&self) -> Option<TierState> {
+        self.role().tier.as_deref().copied()
+    }
+
+    /// The first offset of the partition, in the object store or on the disk.
+    pub fn log_start(&self) -> Offset {
+        // In this order: the disk loses records only after the metadata has their copies.
+        let local = self.log().log_start_offset();
+        match self.role().tier.as_deref() {
+            Some(tier) if tier.may_have_records() => tier.start,
+            Some(tier) => tier.start.max(local),
+            None => local,
+        }
+    }
+
+    /// Whether [`log_start`](Partition::log_start) may be too low, because metadata was lost.
+    pub fn is_log_start_unknown(&self) -> bool {
+        self.tier_state().is_some_and(|tier| tier.is_outdated && tier.start < self.log().log_start_offset())
+    }
+
+    /// Whether the partition uploads its records, or has some in the object store.
+    pub fn uses_store(&self) -> bool {
+        let role = self.role();
+        role.settings.remote_storage.is_enabled()
+            || role.tier.as_ref().is_some_and(|tier| tier.may_have_records())
+    }
+
+    /// How far the uploads are behind. `None` without `remote.storage.enable`.
+    pub fn upload_lag(&self, now: Timestamp) -> Option<UploadLag> {
+        self.role().settings.remote_storage.is_enabled().then_some(())?;
+        let log = self.log();
+        let from = self.tier_state().map_or(Offset::ZERO, |tier| tier.end).max(log.log_start_offset());
+        let millis = log
+            .next_closed(from, now)
+            .map_or(0, |next| now.millis_since(next.last_written).max(0).unsigned_abs());
+        Some(UploadLag { bytes: log.bytes_from(from), millis })
+    }
+
+    /// Like [`Log::epoch_end_offset`], also for the records in the store if their manifest is loaded.
+    pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        let log = self.log();
+        let Some(older) = self.remote().loaded().filter(|older| older.end() >= log.log_start_offset()) else {
+            return log.epoch_end_offset(epoch);
+        };
+        let (end, local, mut all) = (log.log_end_offset(), log.epochs(), older.epochs().clone());
+        local.entries().iter().for_each(|entry| _ = all.assign(entry.epoch, entry.start));
+        all.end_offset_for(epoch, end)
+    }
+
+    /// Like [`Log::epoch_of_record`], also for the records in the store if their manifest is loaded.
+    pub fn epoch_of_record(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let in_store =
+            || self.remote().loaded().filter(|older| offset < older.end())?.epochs().epoch_at(offset);
+        self.log().epoch_of_record(offset).or_else(in_store)
+    }
+
+    /// The partition's folder in the store.
+    pub(super) fn folder(&self, store: &RemoteStore) -> Folder {
+        Folder::new(store.owner(), self.topic_id(), self.topic_partition().partition)
+            .expect("a cluster's id is short, and not empty")
+    }
+
+    /// The committed manifest, or a later one. If the future is dropped, the download goes on for the next call.
+    pub(crate) async fn manifest(self: &Arc<Self>) -> Result<Arc<Manifest>, TierError> {
+        let (store, state) = (self.remote().store()?, self.tier_state().unwrap_or(TierState::EMPTY));
+        let Some(id) = state.manifest else {
+            return Ok(Arc::new(Manifest::new(self.folder(store), state.start)));
+        };
+        let loading = {
+            let mut known = self.remote().known();
+            let known = known.get_or_insert_default();
+            match (&known.manifest, &known.loading) {
+                (Some(manifest), _) if manifest.id() >= Some(id) => return Ok(Arc::clone(manifest)),
+                (_, Some((of, loading))) if *of == id => loading.clone(),
+                _ => known.loading.insert((id, self.begin_loading(Arc::clone(store), id))).1.clone(),
+            }
+        };
+        loading.await
+    }
+
+    fn begin_loading(self: &Arc<Self>, store: Arc<RemoteStore>, id: ManifestId) -> Loading {
+        let partition = Arc::clone(self);
+        let task = tokio::spawn(async move {
+            let loaded = Manifest::load(store.objects(), partition.folder(&store), id).await.map(Arc::new);
+            loaded.iter().for_each(|manifest| partition.remote().keep(Arc::clone(manifest)));
+            partition
+                .remote()
+                .known()
+                .iter_mut()
+                .for_each(|known| _ = known.loading.take_if(|(of, _)| *of == id));
+            loaded
+        });
+        task.map(|done| done.unwrap_or_else(|error| Err(TierError::Unavailable(error.to_string()))))
+            .boxed()
+            .shared()
+    }
+}
+
+/// Whether a log continues the records in the store: it reaches their end, and has the same last record.
+pub(crate) fn reaches(log: &Log, tier: &TierState) -> bool {
+    let is_comparable = tier.has_records() && tier.last_epoch > LeaderEpoch::NONE;
+    let own = is_comparable.then(|| log.epoch_of_record(Offset(tier.end.get() - 1))).flatten();
+    log.log_end_offset() >= tier.end && own.is_none_or(|own| own == tier.last_epoch)
+}

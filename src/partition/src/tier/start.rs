@@ -1,0 +1,69 @@
+//! Begins a log at the end of the records in the object store.
+
+use crate::replicas::{Partition, ReplicaManager};
+use bytes::Bytes;
+use std::sync::Arc;
+use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_runtime::blocking;
+use thalweg_tier::{Manifest, TierError};
+
+/// Replaces the log by an empty one that begins where the store ends, at `least` or later. The log must follow in `epoch`.
+/// Committed records that differ from those in the store are set aside.
+pub(crate) async fn start_at_tier(
+    replicas: Arc<ReplicaManager>,
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    least: Offset,
+) -> Result<(), TierError> {
+    let state = partition.tier_state().filter(|state| state.end >= least);
+    let state = state
+        .ok_or_else(|| TierError::Unavailable("this broker does not know the last upload yet".to_owned()))?;
+    let (manifest, producers) = match state.has_records() {
+        true => load(&partition, state.end).await?,
+        false => (None, Bytes::new()),
+    };
+    let started = blocking::run(move || {
+        let log = partition.log();
+        if let Some((own, manifest)) = log.position().last_epoch.zip(manifest) {
+            let epochs = manifest.epochs();
+            let common =
+                epochs.latest().and_then(|latest| epochs.end_offset_for(own.min(latest.epoch), state.end));
+            common.map_or(Ok(()), |common| replicas.keep_committed(&partition, common))?;
+        }
+        log.start_with_producers(state.end, &producers, epoch)?;
+        tracing::info!(partition = %partition.topic_partition(), start = %state.end, "the log begins at the end of the object store");
+        Ok(())
+    });
+    started.await.map_err(|error| TierError::Unavailable(error.to_string()))?
+}
+
+/// The manifest, and the state of the producers at its `end`.
+async fn load(partition: &Arc<Partition>, end: Offset) -> Result<(Option<Arc<Manifest>>, Bytes), TierError> {
+    let store = partition.remote().store()?;
+    let _turn = store.turn().await;
+    let loaded = async {
+        let manifest = partition.manifest().await?;
+        let last = manifest.segments_from(Offset(end.get() - 1)).first().filter(|last| last.end == end);
+        let producers = match last {
+            // The producers of another cluster mean nothing here.
+            Some(last) if last.id.folder != *manifest.folder() => Bytes::new(),
+            Some(last) => store.reads().end_state(last).await?.producers,
+            None => {
+                return Err(TierError::OutOfRange {
+                    requested: end,
+                    start: manifest.start(),
+                    end: manifest.end(),
+                });
+            }
+        };
+        Ok((Some(manifest), producers))
+    };
+    match loaded.await {
+        // Waiting does not help. Producers that have written nothing since then begin a new epoch.
+        Err(error) if error.is_loss() => {
+            tracing::warn!(partition = %partition.topic_partition(), %error, "the log begins without the state of its producers");
+            Ok((None, Bytes::new()))
+        }
+        loaded => loaded,
+    }
+}

@@ -1,0 +1,207 @@
+//! Runs one task for each replica that uses the object store.
+
+use super::leader::Leader;
+use super::{RemoteStore, reaches};
+use crate::engine::Engine;
+use crate::problems::ProblemKind;
+use crate::replicas::{Lookup, Partition};
+use futures_util::future::BoxFuture;
+use std::collections::HashSet;
+use std::sync::Arc;
+use thalweg_core::metadata::command::BrokerRef;
+use thalweg_core::metadata::tier::{PartitionLeader, TierChange};
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset};
+use thalweg_proto::ApiError;
+use thalweg_runtime::blocking;
+use thalweg_tier::TierError;
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinSet};
+
+/// After this many failed steps in a row, a partition reports a problem.
+const FAILURES_TO_REPORT: u32 = 3;
+
+/// Proposes a change to the controllers, and waits until this broker's partitions have it.
+pub type Propose = Box<dyn Fn(TierChange) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
+
+/// What the tasks need from the broker.
+pub struct TierContext {
+    /// The partition engine.
+    pub engine: Arc<Engine>,
+    /// The epoch of this broker's registration.
+    pub own_epoch: watch::Receiver<Option<BrokerEpoch>>,
+    /// The way to the controllers.
+    pub propose: Propose,
+}
+
+impl TierContext {
+    /// This broker as the leader of a partition.
+    pub(super) fn leader(
+        &self,
+        partition: &Partition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<PartitionLeader, ApiError> {
+        let unregistered =
+            || ApiError::new(ErrorCode::ControllerNotAvailable, "the broker is not registered yet; retry");
+        let broker =
+            BrokerRef { id: self.engine.me, epoch: self.own_epoch.borrow().ok_or_else(unregistered)? };
+        Ok(PartitionLeader {
+            broker,
+            topic_id: partition.topic_id(),
+            partition: partition.topic_partition().partition,
+            leader_epoch,
+        })
+    }
+}
+
+/// Why a step has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StepError {
+    #[error(transparent)]
+    Store(#[from] TierError),
+    #[error(transparent)]
+    Controllers(#[from] ApiError),
+    #[error(transparent)]
+    Stopped(#[from] JoinError),
+}
+
+/// Commits a new start of a partition that this broker leads.
+pub async fn raise_start(
+    context: &TierContext,
+    partition: &Partition,
+    start: Offset,
+) -> Result<(), ApiError> {
+    if partition.tier_state().map_or(Offset::ZERO, |state| state.start) >= start {
+        return Ok(());
+    }
+    let by = context.leader(partition, partition.role().leader_epoch)?;
+    (context.propose)(TierChange::RaiseStart { by, start }).await
+}
+
+/// Runs the tasks until the broker stops. Ends at once without a store.
+pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
+    let engine = &context.engine;
+    let Some(store) = engine.replicas.store() else { return Ok(()) };
+    let (mut tasks, mut running) = (JoinSet::new(), HashSet::new());
+    let work = async {
+        // Retention needs the cluster's time.
+        engine.clock.first_comparison().await;
+        loop {
+            while let Some(ended) = tasks.try_join_next() {
+                let partition: Arc<Partition> = ended?;
+                running.remove(&Arc::as_ptr(&partition).addr());
+            }
+            let image = engine.metadata.snapshot();
+            for topic in image.topics().filter(|topic| topic.uses_store()) {
+                for (index, _) in topic.partitions() {
+                    if let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index)
+                        && running.insert(Arc::as_ptr(&partition).addr())
+                    {
+                        tasks.spawn(keep(Arc::clone(&context), Arc::clone(store), partition));
+                    }
+                }
+            }
+            tokio::time::sleep(store.interval()).await;
+        }
+    };
+    tokio::select! {
+        failed = work => failed,
+        () = engine.shutdown.triggered() => Ok(()),
+    }
+}
+
+/// Does the work of one replica as long as it exists.
+async fn keep(
+    context: Arc<TierContext>,
+    store: Arc<RemoteStore>,
+    partition: Arc<Partition>,
+) -> Arc<Partition> {
+    let (engine, subject) = (&context.engine, partition.topic_partition().to_string());
+    let (mut leader, mut failures): (Option<Leader<'_>>, u32) = (None, 0);
+    let mut is_reported = false;
+    while !partition.is_retired() {
+        let epoch = partition.leading().map(|role| role.leader_epoch);
+        if leader.as_ref().map(|leader| leader.epoch) != epoch {
+            leader = epoch.map(|epoch| Leader::new(&context, &store, &partition, epoch));
+        }
+        let led = match &mut leader {
+            Some(leader) => leader.step().await,
+            None => Ok(false),
+        };
+        let released = release_local(engine, &store, &partition).await;
+        match released.and(led) {
+            Ok(has_more) => {
+                failures = 0;
+                if std::mem::take(&mut is_reported) {
+                    engine.problems.clear(ProblemKind::ObjectStore, &subject);
+                }
+                if has_more {
+                    continue;
+                }
+            }
+            Err(error) => {
+                failures = failures.saturating_add(1);
+                tracing::debug!(partition = subject, %error, "a step for the object store has failed");
+                if let StepError::Store(error) = error {
+                    store.counts().failed();
+                    // The broker reports a store that does not answer once for all partitions.
+                    let is_own = !matches!(error, TierError::Unavailable(_));
+                    if is_own && failures >= FAILURES_TO_REPORT && !std::mem::replace(&mut is_reported, true)
+                    {
+                        let message = format!(
+                            "{subject} cannot use the object store, and keeps its records on the disk: {error}"
+                        );
+                        engine.problems.set(
+                            ProblemKind::ObjectStore,
+                            &subject,
+                            message,
+                            "see docs/runbooks/object-store.md",
+                        );
+                    }
+                }
+            }
+        }
+        tokio::time::sleep(store.interval()).await;
+    }
+    engine.problems.clear(ProblemKind::ObjectStore, &subject);
+    engine.problems.clear(ProblemKind::DamagedData, &Leader::damage_subject(&partition));
+    drop(leader);
+    partition
+}
+
+/// Lets retention delete the local segments that are in the store, and runs it. That also closes an old active segment.
+async fn release_local(
+    engine: &Engine,
+    store: &RemoteStore,
+    partition: &Arc<Partition>,
+) -> Result<(), StepError> {
+    let (log, state) = (Arc::clone(partition.log()), partition.tier_state());
+    let mut result = Ok(());
+    if let Some(state) =
+        state.filter(|state| state.has_records() && !state.is_outdated && reaches(&log, state))
+    {
+        let _turn = match partition.remote().loaded().and_then(|loaded| loaded.id()) >= state.manifest {
+            true => None,
+            false => store.turn().await,
+        };
+        // This also shows that this broker has the same store as the leader.
+        result = partition.manifest().await.map(|_| {
+            // These records are needed for a repair.
+            let damaged = partition.remote().damaged().into_iter().map(|id| id.base);
+            let damaged = damaged.filter(|base| *base >= log.log_start_offset());
+            // The metadata may have changed meanwhile.
+            if partition.tier_state() == Some(state) {
+                log.set_uploaded_end(damaged.fold(state.end, Offset::min));
+            }
+        });
+    }
+    if planted(Bug::EarlyLocalDeletion) {
+        log.set_uploaded_end(log.high_watermark());
+    }
+    state.inspect(|state| log.raise_log_start(state.start));
+    if partition.uses_store() && log.size_bytes() > 0 {
+        let now = engine.clock.latest();
+        blocking::run(move || log.apply_retention(now)).await?.map_err(TierError::from)?;
+    }
+    Ok(result?)
+}

@@ -1,0 +1,275 @@
+//! Copies records to the object store: new segments, segments whose objects are damaged, and those of a gap.
+
+use super::leader::Leader;
+use super::task::StepError;
+use crate::problems::ProblemKind;
+use crate::repair::other_replicas;
+use bytes::Bytes;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use thalweg_core::batch::empty_batch;
+use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp};
+use thalweg_log::{LogRead, ReadBound};
+use thalweg_runtime::blocking;
+use thalweg_tier::{CHUNK_BYTES, EndState, Manifest, Read, Segment, SegmentId, TierError};
+use tokio::time::Instant;
+
+/// A commit follows after this many segments, at the latest.
+const SEGMENTS_PER_COMMIT: usize = 32;
+/// A commit follows the segment that reaches this size.
+const BYTES_PER_COMMIT: u64 = 256 << 20;
+
+/// Where the records of an upload come from.
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    Disk,
+    Replica(BrokerId),
+    /// Nobody has them. Batches without records take their offsets.
+    Nowhere,
+}
+
+impl Leader<'_> {
+    /// Uploads the next closed segments, oldest first, and commits them. Returns whether more are waiting.
+    pub(super) async fn upload(&mut self, manifest: &Manifest) -> Result<bool, StepError> {
+        let (log, store) = (self.partition.log(), self.store);
+        let next_upload = |from| log.next_upload(from, self.context.engine.clock.steady());
+        if next_upload(manifest.end()).is_none() {
+            return Ok(false);
+        }
+        let turn = store.turn_to_upload().await;
+        let (mut next, mut bytes, mut failure) = (manifest.clone(), 0, None);
+        for _ in 0..SEGMENTS_PER_COMMIT {
+            let Some(upload) = next_upload(next.end()).filter(|_| bytes < BYTES_PER_COMMIT) else { break };
+            let (range, epochs) = (next.end()..upload.end, log.epochs());
+            let epochs = Vec::from_iter(epochs.between(range.start, range.end));
+            let copied = async {
+                let all = next.epochs().entries().iter().chain(&epochs).copied().collect();
+                let state = EndState { epochs: all, producers: self.producers_at(range.end).await? };
+                self.copy(Source::Disk, range, &state, upload.last_written).await
+            };
+            match copied.await {
+                Ok(segment) => {
+                    bytes += segment.bytes;
+                    next.add_epochs(epochs);
+                    next.append(segment)?;
+                }
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
+        }
+        drop(turn);
+        let has_more = next_upload(next.end()).is_some();
+        if next.end() > manifest.end() {
+            self.commit(next, None).await?;
+        }
+        failure.map_or(Ok(has_more), |error| Err(error.into()))
+    }
+
+    async fn producers_at(&self, base: Offset) -> Result<Bytes, TierError> {
+        let log = Arc::clone(self.partition.log());
+        Ok(blocking::run(move || log.producers_at(base)).await.map_err(stopped)??.into())
+    }
+
+    /// Uploads the segments again whose objects are damaged or missing, if a replica still has their records.
+    pub(super) async fn repair(&mut self, mut manifest: Arc<Manifest>) -> Result<Arc<Manifest>, StepError> {
+        let (problems, subject) = (&self.context.engine.problems, Leader::damage_subject(self.partition));
+        let mut lost: Option<Range<Offset>> = None;
+        let damaged = self.partition.remote().damaged();
+        if damaged.len() == self.unrepaired.0 && Instant::now() < self.unrepaired.1 {
+            return Ok(manifest);
+        }
+        for id in damaged {
+            let Some(old) = manifest.segments().iter().find(|segment| segment.id == id).cloned() else {
+                self.partition.remote().forget_damage(&id);
+                continue;
+            };
+            let range = id.base.max(manifest.start())..old.end;
+            let _turn = self.store.turn_to_upload().await;
+            let state = match self.store.reads().end_state(&old).await {
+                Ok(state) if id.folder == *manifest.folder() => state,
+                Err(error) if !error.is_loss() => return Err(error.into()),
+                _ => {
+                    let epochs = manifest.epochs().between(manifest.start(), old.end).collect();
+                    EndState { epochs, producers: self.producers_at(old.end).await.unwrap_or_default() }
+                }
+            };
+            match self.copy_from_any(range.clone(), &state, old.last_written).await {
+                Ok(Some(new)) => {
+                    let mut next = Manifest::clone(&manifest);
+                    next.replace(new)?;
+                    manifest = self.commit(next, None).await?;
+                    tracing::info!(partition = %self.partition.topic_partition(), segment = %id.base, "a damaged object was replaced");
+                }
+                // Somebody may have restored the object.
+                _ if self.is_readable(&manifest, range.clone()).await => {
+                    self.partition.remote().forget_damage(&id)
+                }
+                _ => {
+                    lost =
+                        Some(lost.map_or(range.clone(), |lost| {
+                            lost.start.min(range.start)..lost.end.max(range.end)
+                        }))
+                }
+            }
+        }
+        self.unrepaired =
+            (self.partition.remote().damaged().len(), Instant::now() + self.store.long_interval());
+        match lost {
+            Some(Range { start, end }) => {
+                let message = format!(
+                    "records of {subject} between the offsets {start} and {} are damaged or missing, and no replica answers that has them",
+                    end.get() - 1
+                );
+                problems.set(
+                    ProblemKind::DamagedData,
+                    &subject,
+                    message,
+                    "see docs/runbooks/object-store.md",
+                );
+            }
+            None => problems.clear(ProblemKind::DamagedData, &subject),
+        }
+        Ok(manifest)
+    }
+
+    async fn is_readable(&self, manifest: &Manifest, Range { start: mut from, end }: Range<Offset>) -> bool {
+        while from < end {
+            let wanted = Read { from, end, max_bytes: CHUNK_BYTES, whole_first: true, needs_aborted: true };
+            match self.store.reads().read(manifest, wanted).await {
+                Ok(read) if read.next_offset > from => from = read.next_offset,
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// Uploads the records between the manifest and the disk. Such a gap is left if this replica's retention was ahead of
+    /// another leader's when the uploads began, or if objects are lost together with the metadata.
+    pub(super) async fn close_gap(&mut self, manifest: Arc<Manifest>) -> Result<Arc<Manifest>, StepError> {
+        let gap = manifest.end()..self.partition.log().log_start_offset();
+        if gap.is_empty() || !self.partition.uses_store() {
+            return Ok(manifest);
+        }
+        let mut next = Manifest::clone(&manifest);
+        let Some(last_written) = manifest.segments().last().map(|last| last.last_written) else {
+            next.raise_start(gap.end);
+            return self.commit(next, None).await;
+        };
+        let epochs = manifest.epochs().entries().to_vec();
+        let state = EndState { epochs, producers: self.producers_at(gap.end).await.unwrap_or_default() };
+        let copied = self.copy_from_any(gap.clone(), &state, last_written).await?;
+        let is_lost = copied.is_none();
+        next.append(match copied {
+            Some(segment) => segment,
+            None => self.copy(Source::Nowhere, gap.clone(), &state, last_written).await?,
+        })?;
+        let committed = self.commit(next, Some(LeaderEpoch::NONE)).await?;
+        if is_lost {
+            let at = self.partition.topic_partition();
+            let message = format!(
+                "the records {} to {} of {at} are neither in the object store nor on a replica; readers skip them",
+                gap.start,
+                gap.end.get() - 1
+            );
+            let remedy = "see docs/runbooks/object-store.md; a restart of this broker ends this report";
+            self.context.engine.problems.set(
+                ProblemKind::DamagedData,
+                &format!("gap in {at}"),
+                message,
+                remedy,
+            );
+        }
+        Ok(committed)
+    }
+
+    /// Uploads records from the first replica that has them all. `None` if all have answered that they do not.
+    async fn copy_from_any(
+        &self,
+        range: Range<Offset>,
+        state: &EndState,
+        last_written: Timestamp,
+    ) -> Result<Option<Segment>, TierError> {
+        let others =
+            other_replicas::others(&self.context.engine, self.partition).into_iter().map(Source::Replica);
+        let mut doubt = None;
+        for source in [Source::Disk].into_iter().chain(others) {
+            match self.copy(source, range.clone(), state, last_written).await {
+                Ok(segment) => return Ok(Some(segment)),
+                Err(TierError::Log { code: ErrorCode::OffsetOutOfRange, .. } | TierError::Source { .. }) => {}
+                Err(error @ TierError::Log { .. }) => doubt = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        doubt.map_or(Ok(None), Err)
+    }
+
+    async fn copy(
+        &self,
+        source: Source,
+        range: Range<Offset>,
+        state: &EndState,
+        last_written: Timestamp,
+    ) -> Result<Segment, TierError> {
+        let folder = self.partition.folder(self.store);
+        let id = SegmentId { folder, base: range.start, leader_epoch: self.epoch, attempt: rand::random() };
+        let read = |at| self.read(source, at..range.end);
+        let segment =
+            thalweg_tier::upload(self.store.objects(), id, (range.end, state), last_written, read).await?;
+        self.store.counts().uploaded_bytes.fetch_add(segment.bytes, Ordering::Relaxed);
+        Ok(segment)
+    }
+
+    /// Reads the next batches of a range.
+    async fn read(
+        &self,
+        source: Source,
+        Range { start: at, end }: Range<Offset>,
+    ) -> Result<LogRead, TierError> {
+        let (engine, log) = (&self.context.engine, Arc::clone(self.partition.log()));
+        let made = |data, last_stable_offset, aborted| LogRead {
+            data,
+            last_stable_offset,
+            aborted,
+            // An upload takes these from the batches, or needs none.
+            next_offset: at,
+            last_epoch: LeaderEpoch::NONE,
+            high_watermark: last_stable_offset,
+            log_start_offset: at,
+            log_end_offset: last_stable_offset,
+        };
+        match source {
+            Source::Disk => {
+                let read = blocking::run(move || log.read(at, CHUNK_BYTES, ReadBound::StoredStable, true));
+                let read = read.await.map_err(stopped)??;
+                // Producers come first if the processors are busy.
+                tokio::time::sleep(engine.bulk_reads.reserve(read.data.len())).await;
+                Ok(read)
+            }
+            Source::Replica(id) => {
+                let answer = other_replicas::read_for_upload(engine, self.partition, id, at).await;
+                let answer =
+                    answer.map_err(|error| TierError::Log { code: error.code, message: error.message })?;
+                let is_behind = answer.log_start_offset <= at.get() && answer.last_stable_offset < end.get();
+                let aborted = thalweg_tier::decode_aborted(answer.aborted)
+                    .filter(|_| !is_behind)
+                    .ok_or_else(|| TierError::Log {
+                        code: ErrorCode::OffsetNotAvailable,
+                        message: format!("broker {id} is behind"),
+                    })?;
+                Ok(made(answer.record_batches, Offset(answer.last_stable_offset), aborted))
+            }
+            Source::Nowhere => {
+                let last = Offset(end.get() - 1).min(at.advance(i64::from(i32::MAX) - 1));
+                let epoch = self.partition.epoch_of_record(Offset(at.get() - 1)).unwrap_or(LeaderEpoch(0));
+                Ok(made(empty_batch(at, last, epoch), end, Vec::new()))
+            }
+        }
+    }
+}
+
+fn stopped(error: tokio::task::JoinError) -> TierError {
+    TierError::Log { code: ErrorCode::Internal, message: error.to_string() }
+}

@@ -1,0 +1,123 @@
+//! [`SavedTopic`]: what another cluster needs, besides the manifests, to restore a topic.
+
+use crate::TierError;
+use crate::encoding::{MAX_BYTES, put_checked, unseal};
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thalweg_core::config::Overrides;
+use thalweg_core::metadata::limits::MAX_PARTITIONS_PER_TOPIC;
+use thalweg_core::{Timestamp, TopicId, TopicName};
+
+/// How many objects of a deleted topic are listed before they are deleted.
+const PURGE_AT_ONCE: usize = 1_000;
+
+/// The description of a topic. It is stored as JSON, so a new field needs a default.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedTopic {
+    /// The name.
+    pub name: TopicName,
+    /// The number of replicas of each partition.
+    pub replication_factor: usize,
+    /// The settings that are set on the topic.
+    pub settings: Overrides,
+    /// The high watermark of each partition, if its leader has answered.
+    pub ends: Vec<Option<i64>>,
+    /// The size of the uploaded batches.
+    pub bytes: u64,
+    /// The committed offsets of each group.
+    pub groups: BTreeMap<String, Vec<SavedOffset>>,
+}
+
+/// The committed offset of a group in one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedOffset {
+    /// The partition.
+    pub partition: i32,
+    /// The next offset to read.
+    pub offset: i64,
+    /// The free text of the commit.
+    pub metadata: String,
+}
+
+impl SavedTopic {
+    /// A checksum, to notice changes.
+    pub fn checksum(&self) -> u32 {
+        crc32c::crc32c(&self.encode())
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys of the maps are texts")
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Option<SavedTopic> {
+        let topic: SavedTopic = serde_json::from_slice(&bytes).ok()?;
+        (1..=MAX_PARTITIONS_PER_TOPIC).contains(&topic.ends.len()).then_some(topic)
+    }
+
+    /// Writes the description, in place of the one before.
+    pub async fn store(&self, store: &dyn ObjectStore, owner: &str, id: TopicId) -> Result<(), TierError> {
+        put_checked(store, &key(owner, id), self.encode()).await
+    }
+
+    /// Reads a description, and when it was written.
+    pub async fn load(
+        store: &dyn ObjectStore,
+        owner: &str,
+        id: TopicId,
+    ) -> Result<(SavedTopic, Timestamp), TierError> {
+        let key = key(owner, id);
+        let failed = |error| TierError::of_store(&key, error);
+        let found = store.get(&key).await.map_err(failed)?;
+        if found.meta.size > MAX_BYTES as u64 {
+            return Err(TierError::Damaged(key));
+        }
+        let written = Timestamp(found.meta.last_modified.timestamp_millis());
+        Ok((unseal(&key, &found.bytes().await.map_err(failed)?, SavedTopic::decode)?, written))
+    }
+}
+
+fn folder(owner: &str, id: TopicId) -> Path {
+    Path::from_iter([owner, &id.to_string()])
+}
+
+fn key(owner: &str, id: TopicId) -> Path {
+    folder(owner, id).join("topic")
+}
+
+/// The names of the folders in a folder, in order.
+async fn folders(store: &dyn ObjectStore, folder: &Path) -> Result<Vec<String>, TierError> {
+    let listed =
+        store.list_with_delimiter(Some(folder)).await.map_err(|error| TierError::of_list(folder, error))?;
+    let name = |path: &Path| {
+        Some(percent_encoding::percent_decode_str(path.filename()?).decode_utf8().ok()?.into_owned())
+    };
+    let mut names = Vec::from_iter(listed.common_prefixes.iter().filter_map(name));
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// The ids of the clusters that may have topics in the store, in order.
+pub async fn owners(store: &dyn ObjectStore) -> Result<Vec<String>, TierError> {
+    folders(store, &Path::ROOT).await
+}
+
+/// The topics that may have objects in a cluster's folder, in order.
+pub async fn topics_of(store: &dyn ObjectStore, owner: &str) -> Result<Vec<TopicId>, TierError> {
+    Ok(folders(store, &Path::from_iter([owner])).await?.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+/// Deletes all objects of a topic.
+pub async fn purge(store: &dyn ObjectStore, owner: &str, id: TopicId) -> Result<(), TierError> {
+    // First, so that nobody restores a part of the topic.
+    crate::delete(store, vec![key(owner, id)]).await?;
+    let folder = folder(owner, id);
+    let mut listed = store.list(Some(&folder)).map_ok(|object| object.location).try_chunks(PURGE_AT_ONCE);
+    while let Some(keys) = listed.try_next().await.map_err(|error| TierError::of_list(&folder, error.1))? {
+        crate::delete(store, keys).await?;
+    }
+    Ok(())
+}
