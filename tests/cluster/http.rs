@@ -47,7 +47,7 @@ impl Web {
     }
 
     /// The values of the records that a read returns.
-    async fn values(&self, query: &str) -> Vec<Value> {
+    pub async fn values(&self, query: &str) -> Vec<Value> {
         let answer = self.call(&format!("GET /topics/t/records?{query}"), &[], "").await;
         assert_eq!(answer.status, 200, "{:?}", answer.json());
         serde_json::Deserializer::from_slice(&answer.body)

@@ -33,7 +33,7 @@ async fn address(api: &Api) -> String {
     metadata.brokers[0].kafka_endpoints[0].clone()
 }
 
-async fn connect(api: &Api) -> Kafka {
+pub async fn connect(api: &Api) -> Kafka {
     KafkaConnection::new(TcpStream::connect(address(api).await).await.unwrap())
 }
 

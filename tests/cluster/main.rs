@@ -41,6 +41,7 @@ mod stored_data;
 mod streaming_input;
 mod streams;
 mod telemetry;
+mod tiered;
 mod tls;
 mod traces;
 mod transactions;

@@ -15,17 +15,19 @@ mod times;
 mod tls;
 mod transactions;
 
-use crate::harness::{Cli, Cluster, Server, Setup, eventually, from_workspace, program_under_test};
+use crate::harness::{Cli, Cluster, Server, Setup, Store, eventually, from_workspace, program_under_test};
+use crate::tiered;
 use load::Load;
 use readers::Readers;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use thalweg_proto::v1::OffsetSpec;
 use times::Times;
 
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 13;
+const NEWEST: u64 = 14;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.
@@ -207,7 +209,17 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     assert_eq!(lowered.code, 1);
     assert!(lowered.stderr.contains("never lowered"), "{}", lowered.stderr);
 
+    // The next restart of each broker also gives it an object store. Then the old records move there.
+    let store = Store::folder();
+    cluster.broker_ids().into_iter().for_each(|id| cluster.broker(id).set_variables(store.variables()));
     kafka::gets_the_port(&mut cluster);
+    tiered::alter(&cluster, TOPIC, &tiered::AT_ONCE);
+    for partition in 0..PARTITIONS.cast_signed() {
+        eventually("the old records have left the disk", || {
+            (tiered::offset(cluster.endpoint(1), TOPIC, partition, OffsetSpec::EarliestLocal)? > 0)
+                .then_some(())
+        });
+    }
 
     // Restart everything once more, with the new level in the controllers' storage.
     for id in cluster.controller_ids() {

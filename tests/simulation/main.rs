@@ -11,7 +11,7 @@
 //! -- --nocapture`. `THALWEG_SIM_SHOW=info` (or debug, trace) also prints the log of the services.
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
 //! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
-//! second.
+//! second. With `THALWEG_SIM_TIER=1` every seed has an object store.
 
 // `determinism.rs` replaces functions of the C library with Linux system calls.
 #![cfg(target_os = "linux")]
@@ -91,7 +91,12 @@ fn plan_of_set(seed: u64) -> Plan {
     let named = env::var("THALWEG_SIM_FAULTS").ok();
     let named = named.map(|names| FaultKind::list(&names).expect("names from kinds.rs, or none"));
     let plan = Plan::of_set(seed, named.unwrap_or_else(|| FaultKind::ALL.to_vec()));
-    Plan { transactions: plan.transactions || env::var_os("THALWEG_SIM_TRANSACTIONS").is_some(), ..plan }
+    let is_set = |name| env::var_os(name).is_some();
+    Plan {
+        transactions: plan.transactions || is_set("THALWEG_SIM_TRANSACTIONS"),
+        tier: plan.tier || is_set("THALWEG_SIM_TIER"),
+        ..plan
+    }
 }
 
 /// Runs these seeds with a shorter phase of faults than usual. None may show an anomaly.
@@ -180,6 +185,7 @@ fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
         kinds: kinds.to_vec(),
         groups: profile == Profile::Coordinators && !transactions,
         transactions,
+        tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
         ..Plan::new(seed)
     }

@@ -75,6 +75,8 @@ pub struct Plan {
     pub transactions: bool,
     /// Whether there are clients with Kafka's protocol.
     pub kafka: bool,
+    /// Whether the topics keep their old records in an object store.
+    pub tier: bool,
     /// Name of the planted bug, if any.
     pub planted: Option<String>,
     /// Whether the digest includes every network message. This is slower.
@@ -97,6 +99,7 @@ impl Plan {
             groups: true,
             transactions: true,
             kafka: false,
+            tier: false,
             planted: None,
             trace_network: false,
         }
@@ -115,9 +118,10 @@ impl Plan {
         };
         // Some runs have no groups, which takes half the time. Every profile has runs with transactions.
         let (groups, transactions) = (seed % 3 != 1, (seed + seed / 6).is_multiple_of(2));
-        // The period has no common factor with the others, so this meets every profile.
+        // The periods have no common factor with the others, so these meet every profile.
         let kafka = matches!(seed % 5, 2 | 4);
-        Plan { profile, kinds, groups, transactions, kafka, ..Plan::new(seed) }
+        let tier = matches!(seed % 7, 1 | 2 | 4);
+        Plan { profile, kinds, groups, transactions, kafka, tier, ..Plan::new(seed) }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -149,6 +153,7 @@ impl Plan {
             groups,
             transactions,
             kafka,
+            tier,
             planted,
             trace_network,
         } = self;
@@ -156,7 +161,7 @@ impl Plan {
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "kafka": kafka, "planted": planted, "trace_network": trace_network,
+            "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -178,6 +183,7 @@ impl Plan {
             groups: value["groups"].as_bool()?,
             transactions: value["transactions"].as_bool()?,
             kafka: value["kafka"].as_bool()?,
+            tier: value["tier"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
             trace_network: value["trace_network"].as_bool()?,
         })

@@ -35,7 +35,10 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::TrustsAbortIndex => (Profile::Files, &[FaultKind::DerivedFile]),
         Bug::LostMarkerStays | Bug::NextMarkerDecides => (Profile::Files, &[FaultKind::UncleanElection]),
         Bug::SameProducerIds => (Profile::Replaced, &[]),
-        Bug::TokenIsEnough => (Profile::Mixed, &[]),
+        Bug::TokenIsEnough | Bug::EarlyLocalDeletion => (Profile::Mixed, &[]),
+        Bug::SweepAfterRestore => {
+            (Profile::Restores, &[FaultKind::LostControllers, FaultKind::OldControllers])
+        }
         Bug::MarkerBeforeDecision | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
         Bug::WriteWithoutJoining
         | Bug::WriteAfterEnd

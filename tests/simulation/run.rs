@@ -64,6 +64,7 @@ pub fn run(plan: &Plan, show: LevelFilter) -> Outcome {
 fn drive(plan: &Plan) -> Outcome {
     let mut dice = Dice::new(plan.seed);
     let run_state = Rc::new(RunState::new(dice.fork(), plan.side_topics()));
+    run_state.uses_store.set(plan.tier);
     let mut cluster = Cluster::new(plan, &run_state, &mut dice);
     let mut nemesis = Nemesis::new(plan, dice.fork());
     let mut anomalies = Vec::new();
@@ -130,6 +131,10 @@ fn drive(plan: &Plan) -> Outcome {
             differences = cluster.differences();
         }
         anomalies.extend(differences.iter().map(ToString::to_string));
+        if plan.tier && cluster.offsets_only_in_store() == 0 {
+            anomalies
+                .push("not-healed: no replica has deleted records that are in the object store".to_owned());
+        }
     }
     let history = run_state.history.borrow();
     let transactions = run_state.transactions.borrow();

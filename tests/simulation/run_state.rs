@@ -125,6 +125,8 @@ pub struct RunState {
     pub rights: RefCell<Vec<checker::Anomaly>>,
     /// Whether topics can be set aside for a while, because the controllers are lost.
     pub sets_aside: Cell<bool>,
+    /// Whether the topics use an object store.
+    pub uses_store: Cell<bool>,
     /// Number of producers that still copy records.
     pub copying: Cell<u32>,
     /// Whether all records were copied, so that these producers can end.
@@ -150,6 +152,7 @@ impl RunState {
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),
+            uses_store: Cell::default(),
             copying: Cell::new(0),
             copied: Cell::new(false),
             unsettled: RefCell::default(),

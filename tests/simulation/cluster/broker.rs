@@ -1,5 +1,6 @@
 //! A simulated broker: the real service on a simulated machine.
 
+use super::store::SimStore;
 use crate::credentials::ADMIN_TOKEN;
 use crate::net;
 use crate::workload::rack;
@@ -40,6 +41,8 @@ pub struct BrokerNode {
     has_kafka: bool,
     /// Whether it checks the rights of callers.
     pub access: AccessMode,
+    /// The object store, if the topics use one.
+    pub store: Option<SimStore>,
     disk: Rc<RefCell<SimStorage>>,
     clock: SimClock,
     running: Rc<RefCell<Option<Running>>>,
@@ -88,6 +91,7 @@ impl BrokerNode {
             controllers,
             has_kafka,
             access: AccessMode::Required,
+            store: None,
             disk,
             clock: SimClock::default(),
             running: Rc::default(),
@@ -162,6 +166,8 @@ impl BrokerNode {
         if self.id % 3 != 1 {
             config.limits.min_watched_partitions = 1;
         }
+        // A sweep follows 30 s after a commit.
+        config.store.interval = Duration::from_millis(500);
         // Messages take much longer than in a real network.
         config.intervals.marker_delay = Duration::from_millis(400);
         config.advertise = Some(format!("{}:{PUBLIC_PORT}", self.name));
@@ -175,6 +181,7 @@ impl BrokerNode {
             http: if self.has_kafka { Some(port(HTTP_PORT).await?) } else { None },
             clock: Arc::new(self.clock.clone()),
             storage: Arc::new(self.disk()),
+            objects: self.store.clone().map(|store| Arc::new(store) as _),
             dialer: net::dialer(),
             public: port(PUBLIC_PORT).await?,
             internal: port(INTERNAL_PORT).await?,

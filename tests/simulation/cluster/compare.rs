@@ -4,51 +4,63 @@ use super::broker::BrokerNode;
 use crate::checker::{Anomaly, Kind};
 use crate::run_state::all_partitions;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
-use thalweg_log::{Log, ReadBound};
+use thalweg_broker::replicas::{Lookup, Partition};
+use thalweg_core::batch::BatchIter;
+use thalweg_core::{Offset, PartitionId};
+use thalweg_log::ReadBound;
 
 /// Number of bytes to compare at once.
 const CHUNK: usize = 1 << 20;
 
-/// Compares all replicas of each partition with the first one.
+/// Compares all replicas of each partition with each other.
 pub fn differences(brokers: &BTreeMap<String, BrokerNode>) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (partition, topic, index) in all_partitions() {
-        let topic = TopicName::new(topic).expect("the names of the topics are valid");
-        let place = TopicPartition { topic, partition: PartitionId(index) };
-        let mut first: Option<(&str, Vec<u8>)> = None;
+        let mut seen: Vec<(&str, Batches)> = Vec::new();
         for (name, broker) in brokers {
-            let Some(log) = broker.running().and_then(|running| running.replicas.logs().get(&place)) else {
-                continue;
-            };
-            let detail = match (content(&log), &first) {
-                (Err(error), _) => format!("{name} cannot read its own: {error}"),
-                (Ok(bytes), None) => {
-                    first = Some((name, bytes));
-                    continue;
-                }
-                (Ok(bytes), Some((other, expected))) => {
-                    // The replicas may know different high watermarks. Compare only up to the lower one.
-                    let common = bytes.len().min(expected.len());
-                    match (0..common).find(|at| bytes[*at] != expected[*at]) {
-                        Some(at) => format!("{other} and {name} differ at byte {at} of {common}"),
-                        None => continue,
-                    }
+            let replica = broker.running().map(|running| running.replicas.find(topic, PartitionId(index)));
+            let Some(Lookup::Found(replica)) = replica else { continue };
+            let detail = match content(&replica) {
+                Err(error) => Some(format!("{name} cannot read its own: {error}")),
+                Ok(batches) => {
+                    let differs = |(other, expected): &(&str, Batches)| {
+                        first_difference(expected, &batches)
+                            .map(|at| format!("{other} and {name} differ at offset {at}"))
+                    };
+                    let detail = seen.iter().find_map(differs);
+                    seen.push((name, batches));
+                    detail
                 }
             };
-            found.push(Anomaly { kind: Kind::ReplicasDiffer, partition, detail });
+            found.extend(detail.map(|detail| Anomaly { kind: Kind::ReplicasDiffer, partition, detail }));
         }
     }
     found
 }
 
-/// Returns all batches below the high watermark, as stored.
-fn content(log: &Arc<Log>) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
+/// Stored batches by their first offsets.
+type Batches = BTreeMap<Offset, Vec<u8>>;
+
+/// Compares the range that both replicas have. They may know different high watermarks, and keep different parts of what
+/// the object store has.
+fn first_difference(one: &Batches, other: &Batches) -> Option<Offset> {
+    let from = *one.keys().next()?.max(other.keys().next()?);
+    let to = *one.keys().next_back()?.min(other.keys().next_back()?);
+    one.keys()
+        .chain(other.keys())
+        .copied()
+        .filter(|at| (from..=to).contains(at) && one.get(at) != other.get(at))
+        .min()
+}
+
+/// Returns all batches on the disk below the high watermark.
+fn content(replica: &Partition) -> Result<Batches, String> {
+    let (log, mut batches) = (replica.log(), Batches::new());
     let mut next = log.log_start_offset();
-    // A run is shorter than the retention time, so the log must start at 0.
-    if next > Offset(0) {
+    // A run is shorter than the retention time, so nothing may be missing.
+    let uploaded =
+        replica.tier_state().filter(|tier| tier.start == Offset(0)).map_or(Offset(0), |tier| tier.end);
+    if next > uploaded {
         return Err(format!("the log starts at {next}"));
     }
     while next < log.high_watermark() {
@@ -56,8 +68,12 @@ fn content(log: &Arc<Log>) -> Result<Vec<u8>, String> {
         if read.data.is_empty() || read.next_offset <= next {
             return Err(format!("nothing at {next} below {}", log.high_watermark()));
         }
-        bytes.extend_from_slice(&read.data);
+        batches.extend(
+            BatchIter::new(&read.data)
+                .flatten()
+                .map(|batch| (batch.header.base_offset, batch.bytes.to_vec())),
+        );
         next = read.next_offset;
     }
-    Ok(bytes)
+    Ok(batches)
 }

@@ -5,9 +5,11 @@ mod compare;
 mod controller;
 mod coordinator;
 mod roster;
+mod store;
 
 pub use broker::BrokerNode;
 pub use roster::{NodeKind, Roster};
+pub use store::Health;
 
 use crate::dice::Dice;
 use crate::plan::{Plan, Profile};
@@ -51,6 +53,7 @@ pub struct Cluster {
     controllers: Vec<(ControllerNode, MemDisk)>,
     /// The topics that must exist, besides the internal ones.
     topics: Vec<Topic>,
+    store: Option<store::SimStore>,
 }
 
 impl Cluster {
@@ -78,11 +81,12 @@ impl Cluster {
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name.clone(), NodeKind::Controller);
         }
-        let mut brokers = BTreeMap::new();
+        let (mut brokers, store) = (BTreeMap::new(), plan.tier.then(store::SimStore::default));
         for id in 1..=plan.brokers {
             let name = format!("broker-{id}");
             let mut node =
                 BrokerNode::new(id as i32, name.clone(), endpoints.clone(), plan.kafka, dice.next());
+            node.store.clone_from(&store);
             if plan.profile == Profile::Replaced {
                 // With access control, a producer id also depends on a secret of its cluster.
                 node.access = thalweg_broker::AccessMode::Off;
@@ -127,13 +131,30 @@ impl Cluster {
         let with_transactions = TRANSACTION_TOPICS.into_iter().filter(|_| plan.transactions);
         let unclean = plan.side_topics().into_iter().filter(|topic| topic.name == UNCLEAN.name);
         let topics = TOPICS.into_iter().chain(with_transactions).chain(unclean).collect();
-        Cluster { sim, roster, brokers, controllers, topics }
+        Cluster { sim, roster, brokers, controllers, topics, store }
     }
 
     /// Runs one step of simulated time.
     pub fn step(&mut self) -> Result<(), String> {
         self.brokers.values().for_each(BrokerNode::tick);
         self.sim.step().map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Changes how the object store behaves, if there is one.
+    pub fn set_store_health(&self, health: Health) {
+        self.store.iter().for_each(|store| store.set_health(health));
+    }
+
+    /// Returns how many offsets all replicas together must read from the object store.
+    pub fn offsets_only_in_store(&self) -> u64 {
+        let replicas = self
+            .brokers
+            .values()
+            .filter_map(BrokerNode::running)
+            .flat_map(|running| running.replicas.served());
+        replicas
+            .map(|one| (one.log().log_start_offset().get() - one.log_start().get()).max(0).unsigned_abs())
+            .sum()
     }
 
     /// Returns the network.

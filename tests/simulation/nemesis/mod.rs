@@ -4,7 +4,7 @@ mod damage;
 mod fault;
 mod links;
 
-use crate::cluster::{Cluster, NodeKind};
+use crate::cluster::{Cluster, Health, NodeKind};
 use crate::dice::Dice;
 use crate::kinds::FaultKind;
 use crate::plan::{Plan, Profile};
@@ -43,6 +43,8 @@ const OTHERS_LATER: (Duration, Duration) = (Duration::from_secs(1), Duration::fr
 const ALTERNATE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(20));
 /// A failing disk refuses up to this many writes to segments.
 const MAX_FAILED_WRITES: u64 = 100;
+/// How long the object store is up, but slow and unreliable.
+const STORE_UP: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(80));
 /// Percentage of faults that ignore whether a majority remains.
 const RECKLESS_PERCENT: u64 = 20;
 
@@ -76,6 +78,8 @@ pub struct Nemesis {
     /// A disk was lost, and some replicas are not in sync yet. A broker without its disk counts as alive
     /// until its session ends, so two more failures could validly make it the last in-sync replica.
     one_disk_short: bool,
+    /// How the object store behaves, and until when. `None` without a store.
+    store: Option<(Health, Duration)>,
 }
 
 impl Nemesis {
@@ -93,6 +97,7 @@ impl Nemesis {
             copies: BTreeMap::new(),
             damaged: false,
             one_disk_short: false,
+            store: plan.tier.then_some((Health::Down, Duration::ZERO)),
         }
     }
 
@@ -110,6 +115,7 @@ impl Nemesis {
     pub fn turn(&mut self, now: Duration, cluster: &mut Cluster) {
         self.links.deliver(&mut self.dice, cluster.sim());
         self.crash_what_is_due(now, cluster);
+        self.change_store(now, cluster);
         let (over, lasting) = std::mem::take(&mut self.active).into_iter().partition(|one| one.until <= now);
         self.active = lasting;
         let over: Vec<Active> = over;
@@ -210,6 +216,17 @@ impl Nemesis {
         }
     }
 
+    /// Starts and ends the outages of the object store. They do not wait for other faults.
+    fn change_store(&mut self, now: Duration, cluster: &Cluster) {
+        let Some((before, _)) = self.store.filter(|(_, until)| *until <= now) else { return };
+        let (health, lasts) =
+            if before == Health::Down { (Health::Flaky, STORE_UP) } else { (Health::Down, LASTS) };
+        tracing::info!(target: "thalweg_simulation", ?health, "object store");
+        self.injected += u64::from(health == Health::Down);
+        self.store = Some((health, now + self.dice.time(lasts.0, lasts.1)));
+        cluster.set_store_health(health);
+    }
+
     /// Returns whether all replicas are in sync and, after a damage, identical.
     fn is_whole(&mut self, cluster: &Cluster) -> bool {
         if !cluster.is_whole() {
@@ -247,6 +264,7 @@ impl Nemesis {
             self.end(&one.fault, cluster);
         }
         self.copies.clear();
+        cluster.set_store_health(Health::Good);
     }
 
     fn begin(&mut self, fault: Fault, now: Duration, until: Duration, cluster: &mut Cluster) {

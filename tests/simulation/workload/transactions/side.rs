@@ -45,7 +45,7 @@ pub async fn replace_topic(run_state: Rc<RunState>, bootstrap: Vec<String>) {
     let (client, api) = (connect(&bootstrap).await, Api::new(&bootstrap, 0));
     while run_state.phase() < Phase::Healed {
         // This is repeated, because a deletion without an answer may be carried out later.
-        if admin::create(&client, PASSING, bootstrap.len().min(3) as i32).await {
+        if admin::create(&run_state, &client, PASSING, bootstrap.len().min(3) as i32).await {
             sleep(dice.time(LIFE.0, LIFE.1)).await;
             if run_state.phase() < Phase::Healed {
                 read(&run_state, &client, &api, PASSING, false).await;
@@ -55,7 +55,7 @@ pub async fn replace_topic(run_state: Rc<RunState>, bootstrap: Vec<String>) {
             sleep(RETRY).await;
         }
     }
-    while !admin::create(&client, PASSING, bootstrap.len().min(3) as i32).await {
+    while !admin::create(&run_state, &client, PASSING, bootstrap.len().min(3) as i32).await {
         sleep(RETRY).await;
     }
 }

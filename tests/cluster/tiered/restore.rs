@@ -1,0 +1,104 @@
+//! All data directories are lost, and a new cluster gets its topics from the store.
+
+use super::*;
+use crate::harness::{Consumed, consumed, dump_format, log_like_files};
+use std::collections::BTreeSet;
+
+fn read(cluster: &Cluster, more: &[&str]) -> Vec<Consumed> {
+    let output =
+        cluster.cli(&["consume", "t", "--from-beginning", "-f", dump_format()]).args(more).run().ok();
+    let mut records = consumed(&output.stdout);
+    records.sort_by_key(|record| (record.partition, record.offset));
+    records
+}
+
+fn a_new_cluster_restores_the_topic(store: &Store) {
+    let old = start(store, 2);
+    old.create_topic("t", 3, &[&AT_ONCE[..], &["retention.ms=123456789"]].concat());
+    let folder = tempfile::tempdir().unwrap();
+    old.cli(&["produce", "t"]).args(log_like_files(folder.path())).run().ok();
+    (0..3).for_each(|partition| await_empty_disk(old.endpoint(1), partition));
+    let uploaded = read(&old, &["--until-end"]);
+    let before = read(&old, &["--group", "g", "--max-records", "1000"]);
+    let usage = json(&old, &["topic", "usage", "t"])[0].take();
+    assert!(usage["log_bytes"] == 0 && usage["remote_bytes"].as_u64() > Some(10_000), "{usage}");
+    assert_eq!(usage["offsets"], uploaded.len());
+
+    // These records do not reach the store. One group has read them.
+    alter(&old, "t", &["remote.log.copy.disable=true"]);
+    let_rounds_pass(1);
+    old.cli(&["produce", "t", "--partition", "0"]).input("a\nb\n").run().ok();
+    assert_eq!(read(&old, &["--group", "ahead", "--until-end"]).len(), uploaded.len() + 2);
+    old.cli(&["group", "reset-offsets", "last", "--topic", "t", "--to-earliest", "--execute"]).run().ok();
+    eventually("the groups are saved", || {
+        (json(&old, &["cluster", "store"])[0]["groups"] == 3).then_some(())
+    });
+    let_rounds_pass(2);
+    old.cli(&["cluster", "store", "restore", "t", "--as", "copy"]).run().refused(&["still has the topic"]);
+    drop(old);
+
+    let new = start(store, 3);
+    assert!(new.cli(&["cluster", "store"]).run().ok().text().contains("\nt "));
+    new.cli(&["cluster", "store", "restore", "other"]).run().refused(&["no topic other"]);
+    let said = new.cli(&["cluster", "store", "restore", "t"]).run().ok().text();
+    let end = uploaded.iter().filter(|record| record.partition == 0).count();
+    assert!(said.contains(&format!("{end} to {}", end + 1)) && said.contains("read further"), "{said}");
+    assert_eq!(new.await_in_sync("t")[0].replicas.len(), 2);
+    assert!(read(&new, &["--until-end"]) == uploaded, "the restored records differ");
+    assert!(new.cli(&["topic", "describe", "t"]).run().ok().text().contains("retention.ms=123456789"));
+
+    new.cli(&["produce", "t", "--partition", "0"]).input("new\n").run().ok();
+    let after = read(&new, &["--group", "g", "--until-end"]);
+    let places =
+        BTreeSet::from_iter(before.iter().chain(&after).map(|record| (record.partition, record.offset)));
+    assert_eq!((places.len(), before.len() + after.len()), (uploaded.len() + 1, uploaded.len() + 1));
+    assert_eq!(
+        Vec::from_iter(
+            read(&new, &["--group", "ahead", "--until-end"]).into_iter().map(|one| one.sent.value)
+        ),
+        [b"new"]
+    );
+
+    // The new cluster continues in its own folder.
+    alter(&new, "t", &["remote.log.copy.disable=false"]);
+    await_empty_disk(new.endpoint(1), 0);
+    assert_eq!(read(&new, &["--until-end"]).len(), uploaded.len() + 1);
+    await_health(&new);
+}
+
+#[test]
+fn a_new_cluster_restores_a_topic_from_a_folder() {
+    a_new_cluster_restores_the_topic(&Store::folder());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_cluster_restores_a_topic_from_s3() {
+    a_new_cluster_restores_the_topic(&Store::s3());
+}
+
+#[test]
+#[ignore = "long: installs Azurite"]
+fn a_new_cluster_restores_a_topic_from_azure() {
+    a_new_cluster_restores_the_topic(&Store::azure());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restored_topic_is_not_copied_and_its_deletion_leaves_the_original() {
+    let store = Store::folder();
+    let original = start(&store, 1);
+    create(&original, 1, &AT_ONCE);
+    produce(&original, 0..100);
+    await_empty_disk(original.endpoint(1), 0);
+    let (other, segments) = (start(&store, 1), store.objects("log"));
+    eventually("the topic is saved", || json(&other, &["cluster", "store"]).get(0).map(drop));
+    other.cli(&["cluster", "store", "restore", "t"]).run().ok();
+    assert_records(&other, 0..100);
+    assert_eq!(store.objects("log"), segments);
+    other.cli(&["topic", "trim", "t", "--partition", "0", "--offset", "100"]).run().ok();
+    let_rounds_pass(8);
+    other.cli(&["topic", "delete", "t"]).run().ok();
+    let_rounds_pass(3);
+    assert_eq!(store.objects("log"), segments);
+}
