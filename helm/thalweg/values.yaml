@@ -241,6 +241,15 @@ broker:
     allowedOrigins: []
     # -- Path under which an Ingress serves them, if it does not remove that path.
     pathPrefix: ""
+  # -- The object store in which topics with remote.storage.enable keep their old records.
+  objectStore:
+    # -- Its URL: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: no store.
+    url: ""
+    # -- Secret whose keys become environment variables of the brokers, such as AWS_ACCESS_KEY_ID. Empty: the
+    # workload identity that serviceAccount.annotations names.
+    credentialsSecret: ""
+    # -- Whether new topics use the store, unless they are compacted or say otherwise.
+    byDefault: false
   # -- The Service for bootstrap: any broker can answer every call.
   service:
     # -- Type: ClusterIP, NodePort or LoadBalancer.
@@ -306,7 +315,7 @@ broker:
     annotations: {}
     # -- Without persistence: maximum size of a pod's data. Empty: no limit.
     emptyDirSizeLimit: ""
-  # -- CPU and memory of the main container. Requests can use up to about 2.2 GiB of a broker's memory; the
+  # -- CPU and memory of the main container. Requests can use up to about 3 GiB of a broker's memory; the
   # rest of the limit is page cache.
   resources:
     requests:

@@ -111,6 +111,31 @@ tests:
               description: Their logs grow without limit. For __consumer_offsets this makes each takeover by another coordinator slower.
               runbook: docs/runbooks/uncleanable-logs.md
       - {eval_time: 25m, alertname: ThalwegUncleanableLogs}
+  - name: the object store is down for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_broker_problems{node="1",kind="object_store"}', values: '1x30 0x10'}
+      - {series: 'thalweg_store_upload_lag_seconds{node="1",topic="events"}', values: '0+60x30 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegObjectStoreProblem}
+      - {eval_time: 20m, alertname: ThalwegUploadsBehind}
+      - eval_time: 30m
+        alertname: ThalwegObjectStoreProblem
+        exp_alerts:
+          - exp_labels: {severity: warning, node: "1", kind: object_store}
+            exp_annotations:
+              summary: "Broker 1 has a problem with the object store"
+              description: Old records may not be readable, or objects are not deleted. `thalweg cluster health` names the cause.
+              runbook: docs/runbooks/object-store.md
+      - eval_time: 30m
+        alertname: ThalwegUploadsBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: events}
+            exp_annotations:
+              summary: "A segment of events has waited 30m 0s for its upload"
+              description: Its records are not in the backup, and they stay on the brokers' disks.
+              runbook: docs/runbooks/object-store.md
+      - {eval_time: 35m, alertname: ThalwegUploadsBehind}
   - name: a transaction that nobody ends
     interval: 1m
     input_series:

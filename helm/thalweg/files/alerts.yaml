@@ -65,6 +65,22 @@ groups:
           summary: "Records of {{ $value }} partitions are damaged or missing on broker {{ $labels.node }}"
           description: No other replica that answers has these records. They cannot be read until one does.
           runbook: docs/runbooks/damaged-data.md
+      - alert: ThalwegObjectStoreProblem
+        expr: thalweg_broker_problems{kind="object_store"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.node }} has a problem with the object store"
+          description: Old records may not be readable, or objects are not deleted. `thalweg cluster health` names the cause.
+          runbook: docs/runbooks/object-store.md
+      - alert: ThalwegUploadsBehind
+        expr: max by (topic) (thalweg_store_upload_lag_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A segment of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for its upload"
+          description: Its records are not in the backup, and they stay on the brokers' disks.
+          runbook: docs/runbooks/object-store.md
       - alert: ThalwegWaitingPartitions
         expr: thalweg_broker_problems{kind="waiting_partition"} > 0
         for: 1m

@@ -102,6 +102,13 @@
 {{- if and $kafka.enabled (or (has (int $kafka.port) $ports) (and $kafka.external (has (int $kafka.externalPort) (append $ports (int $kafka.port))))) -}}
 {{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
 {{- end -}}
+{{- $store := .Values.broker.objectStore | default dict -}}
+{{- if and (not $store.url) (or $store.credentialsSecret $store.byDefault) -}}
+{{- $wrong = append $wrong "broker.objectStore has values but no store: set broker.objectStore.url" -}}
+{{- end -}}
+{{- if and $store.url .Values.networkPolicy.egress.restricted (not .Values.networkPolicy.egress.extra) -}}
+{{- $wrong = append $wrong "the brokers cannot reach the object store: allow it in networkPolicy.egress.extra" -}}
+{{- end -}}
 {{- $http := include "thalweg.http" . | fromJson -}}
 {{- $taken := concat $ports (ternary (list (int $kafka.port)) list $kafka.enabled) (ternary (list (int $kafka.externalPort)) list $kafka.external) -}}
 {{- if and $http.enabled (has (int $http.port) $taken) -}}

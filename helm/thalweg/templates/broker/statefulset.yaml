@@ -2,6 +2,7 @@
 {{- $kind := dict "root" . "kind" "broker" "spec" $spec "port" $spec.ports.client "settings" (list $spec.settings $spec.external.enabled $spec.external.type $spec.external.host $spec.external.firstNodePort) }}
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
 {{- $http := include "thalweg.http" . | fromJson }}
+{{- $store := $spec.objectStore | default dict }}
 {{- if $kafka.external }}{{ $_ := set $kind "settings" (append $kind.settings $kafka) }}{{ end }}
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}
@@ -94,6 +95,11 @@ spec:
       containers:
         - {{- include "thalweg.container" $kind | nindent 10 }}
           args: [broker, --config=/etc/thalweg/{{ $file }}]
+          {{- with $store.credentialsSecret }}
+          envFrom:
+            - secretRef:
+                name: {{ quote . }}
+          {{- end }}
           env:
             {{- include "thalweg.env" $kind | nindent 12 }}
             {{- if not .Values.metrics.enabled }}
@@ -140,6 +146,14 @@ spec:
             - name: THALWEG_HTTP_PATH_PREFIX
               value: {{ quote . }}
             {{- end }}
+            {{- end }}
+            {{- with $store.url }}
+            - name: THALWEG_OBJECT_STORE
+              value: {{ quote . }}
+            {{- end }}
+            {{- if $store.byDefault }}
+            - name: THALWEG_REMOTE_STORAGE_BY_DEFAULT
+              value: "true"
             {{- end }}
             - name: THALWEG_CONTROLLERS
               value: {{ include "thalweg.controllers" . }}

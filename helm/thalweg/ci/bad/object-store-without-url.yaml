@@ -1,0 +1,2 @@
+# says: broker.objectStore has values but no store
+broker: {objectStore: {byDefault: true}}
