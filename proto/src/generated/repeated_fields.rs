@@ -32,6 +32,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::RemoveAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ResetOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[]), inside(7, &[counted(1, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreSetAsideRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::RestoreStoredTopicRequest>() { const FIELDS: &[Field] = &[counted(5, "configs", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::SearchRequest>() { const FIELDS: &[Field] = &[counted(3, "ranges", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::SubscribeRequest>() { const FIELDS: &[Field] = &[inside(1, &[inside(1, &[inside(4, &[counted(1, "topics", &[])])])]), inside(3, &[counted(2, "offsets", &[])]), inside(5, &[counted(1, "positions", &[])]), inside(6, &[counted(1, "partitions", &[])]), inside(7, &[counted(1, "partitions", &[])]), inside(8, &[counted(1, "topics", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::TailRequest>() { const FIELDS: &[Field] = &[inside(9, &[counted(1, "offsets", &[])])]; return FIELDS; }

@@ -5973,7 +5973,7 @@ pub struct StoredTopic {
     pub error: ::core::option::Option<Error>,
 }
 /// A topic of the object store to restore.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreStoredTopicRequest {
     /// See StoredTopic.cluster_id.
     #[prost(string, tag = "1")]
@@ -5987,6 +5987,12 @@ pub struct RestoreStoredTopicRequest {
     /// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
     #[prost(int32, optional, tag = "4")]
     pub replication_factor: ::core::option::Option<i32>,
+    /// Settings that replace the saved ones. If all records are older than the saved retention.ms, it must be set here.
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub configs: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// What was restored.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6003,9 +6009,13 @@ pub struct RestoreStoredTopicResponse {
     /// See StoredTopic.saved_at_ms.
     #[prost(int64, tag = "4")]
     pub saved_at_ms: i64,
+    /// Whether a copy of the old cluster, or restored controllers, have also written to its folder, and nobody has claimed
+    /// it. The newest records and the offsets of groups can then be those of either.
+    #[prost(bool, tag = "5")]
+    pub is_folder_shared: bool,
 }
 /// The restored records of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredPartition {
     /// The partition.
     #[prost(int32, tag = "1")]
@@ -6023,6 +6033,9 @@ pub struct RestoredPartition {
     /// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
     #[prost(int64, tag = "5")]
     pub last_written_ms: i64,
+    /// The first offsets of up to 100 segments whose objects are missing. Readers stop there.
+    #[prost(int64, repeated, tag = "6")]
+    pub missing_segments: ::prost::alloc::vec::Vec<i64>,
 }
 /// The restored offsets of a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -100,6 +100,14 @@ pub fn append_batch(
     if acks == Acks::All {
         check_isr(partition, role)?;
     }
+    // The disk may be new, and the store may have records at these offsets.
+    if role.tier.as_ref().is_some_and(|tier| tier.is_outdated) && partition.log().size_bytes() == 0 {
+        let at = partition.topic_partition();
+        let message = format!(
+            "metadata was lost, and the leader of {at} is looking for its records in the object store; retry"
+        );
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, message));
+    }
     let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     let header = *batch.header();

@@ -15,7 +15,10 @@ use std::time::Duration;
 use thalweg_core::MetadataVersion;
 use thalweg_core::metadata::{MetadataImage, Position};
 
-/// Who uses a cluster's folder.
+/// The version in the mark of a history that has seen another one.
+const CONTESTED: u64 = u64::MAX;
+
+/// The users of a cluster's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Users {
     /// Only this history. It may delete objects.
@@ -40,7 +43,7 @@ pub async fn mark(
     quiet: Duration,
 ) -> Result<Users, TierError> {
     let own = key(owner, image);
-    let version = if is_contested { u64::MAX } else { image.version().get() };
+    let version = if is_contested { CONTESTED } else { image.version().get() };
     put_checked(store, &own, version.to_be_bytes().to_vec()).await?;
     let marks = list(store, owner).await?;
     let Some(now) = marks.iter().find(|mark| mark.location == own).map(|mark| mark.last_modified) else {
@@ -77,6 +80,18 @@ pub async fn claim(store: &dyn ObjectStore, owner: &str, image: &MetadataImage) 
     );
     let count = others.len();
     crate::delete(store, others).await.map(|()| count)
+}
+
+/// Whether a cluster has seen another user of its folder, and nobody has claimed the folder since.
+pub async fn is_shared(store: &dyn ObjectStore, owner: &str) -> Result<bool, TierError> {
+    for mark in list(store, owner).await? {
+        match get_checked(store, &mark.location, |mut bytes| bytes.try_get_u64().ok()).await {
+            Ok(CONTESTED) => return Ok(true),
+            Err(error) if !error.is_loss() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(false)
 }
 
 fn folder(owner: &str) -> Path {

@@ -15,6 +15,7 @@ mod bundle;
 mod cache;
 mod encoding;
 mod error;
+mod folder_store;
 pub mod histories;
 mod keys;
 mod listing;

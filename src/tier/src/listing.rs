@@ -78,6 +78,25 @@ impl Listing {
         manifest.own_keys().all(|key| self.objects.contains_key(&key))
     }
 
+    /// The newest manifest that can be read, or else one that is made from the bundles.
+    pub async fn newest(&self, store: &dyn ObjectStore, tier: &Tier) -> Result<Manifest, TierError> {
+        let mut loss = None;
+        for id in Vec::from_iter(self.manifests()) {
+            match Manifest::load(store, self.folder.clone(), id).await {
+                Err(error) if error.is_loss() => loss = Some(error),
+                loaded => return loaded,
+            }
+        }
+        let base =
+            |(object, _): &(Object, u64)| if let Object::Bundle(id) = object { Some(id.base) } else { None };
+        let bases = Vec::from_iter(self.objects.values().filter_map(base));
+        let Some((first, last)) = bases.iter().min().zip(bases.iter().max()) else {
+            return loss.map_or_else(|| Ok(Manifest::new(self.folder.clone(), Offset::ZERO)), Err);
+        };
+        let rebuilt = self.rebuild(store, tier, *first, last.advance(1)).await?;
+        rebuilt.ok_or_else(|| loss.unwrap_or_else(|| TierError::Damaged(self.folder.prefix().clone())))
+    }
+
     /// Makes a lost manifest again from the bundles: one from `start` to `end` or further. `None` if segments are missing.
     pub async fn rebuild(
         &self,

@@ -2,11 +2,11 @@
 
 use crate::TierError;
 use crate::error::without_secrets;
+use crate::folder_store::FolderStore;
 use futures_util::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig};
@@ -91,9 +91,9 @@ impl StoreLocation {
             StoreLocation::Folder(path) if !path.is_dir() => {
                 return Err(LocationError(format!("{} is not a folder", path.display())));
             }
-            StoreLocation::Folder(path) => LocalFileSystem::new_with_prefix(path).map(|store| {
-                Arc::new(store.with_fsync(true).with_automatic_cleanup(true)) as Arc<dyn ObjectStore>
-            }),
+            StoreLocation::Folder(path) => {
+                FolderStore::open(path).map(|store| Arc::new(store) as Arc<dyn ObjectStore>)
+            }
             StoreLocation::Bucket(url) => open_bucket(url),
         };
         opened.map_err(|error| LocationError(without_secrets(&error.to_string())))

@@ -110,6 +110,13 @@ pub async fn topics_of(store: &dyn ObjectStore, owner: &str) -> Result<Vec<Topic
     Ok(folders(store, &Path::from_iter([owner])).await?.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
+/// The number of partitions up to the last one that has objects.
+pub async fn count_partitions(store: &dyn ObjectStore, owner: &str, id: TopicId) -> Result<usize, TierError> {
+    let names = folders(store, &folder(owner, id)).await?;
+    let indexes = names.iter().filter_map(|name| name.parse::<usize>().ok());
+    Ok(indexes.filter(|index| *index < MAX_PARTITIONS_PER_TOPIC).max().map_or(0, |last| last + 1))
+}
+
 /// Deletes all objects of a topic.
 pub async fn purge(store: &dyn ObjectStore, owner: &str, id: TopicId) -> Result<(), TierError> {
     // First, so that nobody restores a part of the topic.

@@ -111,4 +111,38 @@ fn a_copy_of_a_cluster_deletes_no_object_of_the_original() {
     });
     assert!(segments.iter().all(|file| file.exists()));
     run(&mut original, &|original| assert_records(original, 0..20));
+    let new = start(&store, 1);
+    assert_eq!(json(&new, &["cluster", "store", "restore", "t"])[0]["is_folder_shared"], true);
+}
+
+#[test]
+#[ignore = "slow"]
+fn old_controllers_and_a_new_disk_continue_after_all_uploads() {
+    let store = Store::folder();
+    let mut cluster = start(&store, 2);
+    create(&cluster, 1, &AT_ONCE);
+    upload(&cluster, 0..10);
+    let (folder, backup) = (cluster.controller_dir(1), tempfile::tempdir().unwrap());
+    cluster.controller(1).stop();
+    copy_folder(&folder, backup.path());
+    cluster.controller(1).start();
+    // These records get epochs that the backup does not know.
+    let leader = cluster.describe("t")[0].leader;
+    for round in 1..4 {
+        cluster.broker(leader).stop();
+        cluster.broker(leader).start();
+        upload(&cluster, round * 10..round * 10 + 10);
+    }
+    cluster.broker(leader).kill();
+    fs::remove_dir_all(cluster.broker_dir(leader)).unwrap();
+    cluster.controller(1).stop();
+    copy_folder(backup.path(), &folder);
+    cluster.controller(1).start();
+    cluster.broker(leader).start();
+    eventually("the partition has a leader", || {
+        cluster.cli(&["topic", "elect-leaders", "t", "--unclean"]).run();
+        offset(cluster.endpoint(1), "t", 0, OffsetSpec::Latest)
+    });
+    upload(&cluster, 40..50);
+    assert_records(&cluster, 0..50);
 }

@@ -1,4 +1,4 @@
-//! An S3 server that refuses the brokers, or does not answer.
+//! A store that refuses the brokers, does not answer, or is unmounted.
 
 use super::*;
 use crate::harness::Cli;
@@ -72,6 +72,27 @@ fn brokers_start_write_and_serve_new_records_while_the_store_is_down() {
     });
     await_empty_disk(cluster.endpoint(1), 0);
     store.signal(Signal::KILL);
-    let health = await_problem(&cluster, "old records cannot be read");
+    let health = await_problem(&cluster, "new records stay on the disk");
     assert!(![health, cluster.broker(1).log(), cluster.broker(2).log()].concat().contains(Store::SECRET));
+}
+
+#[test]
+#[ignore = "slow"]
+fn nothing_is_uploaded_to_an_empty_folder_in_the_place_of_the_store() {
+    let store = Store::folder();
+    let cluster = start(&store, 1);
+    create(&cluster, 1, &AT_ONCE);
+    produce(&cluster, 0..10);
+    await_empty_disk(cluster.endpoint(1), 0);
+    let (folder, away) = (store.url.strip_prefix("file://").unwrap(), tempfile::tempdir().unwrap());
+    std::fs::rename(folder, away.path()).unwrap();
+    std::fs::create_dir(folder).unwrap();
+    produce(&cluster, 10..20);
+    await_problem(&cluster, "is gone or was replaced");
+    let_rounds_pass(1);
+    assert_eq!(offset_of(&cluster, OffsetSpec::EarliestLocal), 10);
+    std::fs::rename(away.path(), folder).unwrap();
+    await_empty_disk(cluster.endpoint(1), 0);
+    assert_records(&cluster, 0..20);
+    await_health(&cluster);
 }

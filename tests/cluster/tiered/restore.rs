@@ -42,7 +42,7 @@ fn a_new_cluster_restores_the_topic(store: &Store) {
     new.cli(&["cluster", "store", "restore", "other"]).run().refused(&["no topic other"]);
     let said = new.cli(&["cluster", "store", "restore", "t"]).run().ok().text();
     let end = uploaded.iter().filter(|record| record.partition == 0).count();
-    assert!(said.contains(&format!("{end} to {}", end + 1)) && said.contains("read further"), "{said}");
+    assert!(said.contains(&format!("{end} to {}", end + 1)) && said.contains("had read further"), "{said}");
     assert_eq!(new.await_in_sync("t")[0].replicas.len(), 2);
     assert!(read(&new, &["--until-end"]) == uploaded, "the restored records differ");
     assert!(new.cli(&["topic", "describe", "t"]).run().ok().text().contains("retention.ms=123456789"));
@@ -101,4 +101,51 @@ fn a_restored_topic_is_not_copied_and_its_deletion_leaves_the_original() {
     other.cli(&["topic", "delete", "t"]).run().ok();
     let_rounds_pass(3);
     assert_eq!(store.objects("log"), segments);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
+    let store = Store::folder();
+    let old = start(&store, 1);
+    create(&old, 1, &AT_ONCE);
+    for round in 0..2 {
+        produce(&old, round * 10..round * 10 + 10);
+        await_empty_disk(old.endpoint(1), 0);
+    }
+    // The last description knows one partition.
+    eventually("the topic is saved", || json(&old, &["cluster", "store"]).get(0).map(drop));
+    let segments = store.objects("log");
+    let description = segments[0].ancestors().nth(2).unwrap().join("topic");
+    let saved = std::fs::read(&description).unwrap();
+    old.cli(&["topic", "alter", "t", "--partitions", "2"]).run().ok();
+    old.await_in_sync("t");
+    old.cli(&["produce", "t", "--partition", "1"]).input(lines(20..21)).run().ok();
+    await_empty_disk(old.endpoint(1), 1);
+    alter(&old, "t", &["retention.ms=8000"]);
+    eventually("the setting is saved", || {
+        String::from_utf8_lossy(&std::fs::read(&description).unwrap()).contains("8000").then_some(())
+    });
+    drop(old);
+
+    let new = start(&store, 1);
+    let restore = |name: &str, more: &[&str]| {
+        new.cli(&["cluster", "store", "restore", "t", "--as", name]).args(more).run()
+    };
+    let_rounds_pass(8);
+    restore("expired", &[]).refused(&["would expire at once"]);
+    restore("other", &["--from-cluster", "none"]).refused(&["cluster with the id none"]);
+    let good = std::fs::read(&segments[1]).unwrap();
+    std::fs::remove_file(&segments[1]).unwrap();
+    let said = restore("incomplete", &["-c", "retention.ms=-1"]);
+    assert!(said.code == 1 && said.text().contains("at the offsets [10] are missing"), "{said:?}");
+
+    std::fs::write(&segments[1], good).unwrap();
+    std::fs::write(&description, saved).unwrap();
+    let is_old = |file: &std::path::PathBuf| file.starts_with(description.parent().unwrap());
+    store.objects("manifest").into_iter().filter(is_old).for_each(|file| std::fs::remove_file(file).unwrap());
+    restore("t", &[]).ok();
+    let values =
+        read(&new, &["--until-end"]).into_iter().flat_map(|record| [record.sent.value, b"\n".to_vec()]);
+    assert!(Vec::from_iter(values).concat() == lines(0..21).into_bytes());
 }

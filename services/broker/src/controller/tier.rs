@@ -13,7 +13,7 @@ use thalweg_partition::tier::TierContext;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 
-/// What the partition engine needs for its work with the store.
+/// The parts of the broker that the partition engine needs for its work with the store.
 pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> Arc<TierContext> {
     let (own_engine, own_link) = (Arc::clone(engine), Arc::clone(link));
     let propose = move |change| propose(Arc::clone(&own_engine), Arc::clone(&own_link), change).boxed();

@@ -37,7 +37,7 @@ impl Admin {
         request
             .topics
             .iter_mut()
-            .try_for_each(|topic| store::settle_new_topic(&self.local, &mut topic.configs))?;
+            .try_for_each(|topic| store::apply_store_default(&self.local, &mut topic.configs))?;
         let until = self.local.until(caller.deadline);
         let check_only = request.validate_only;
         let mut answer = self.local.controller.create_topics(request, time_left(until)).await?;

@@ -48,8 +48,7 @@ impl Backups {
         let offsets = offsets.inspect_err(
             |error| tracing::warn!(%error, "the offsets of groups are not saved in the object store"),
         );
-        // Older offsets are better than none.
-        let may_replace = may_replace && offsets.is_ok();
+        let has_offsets = offsets.is_ok();
         let (mut offsets, mut ends) = (offsets.unwrap_or_default(), ends(groups, &topics).await);
         let mut changed = Vec::new();
         for topic in topics {
@@ -78,9 +77,11 @@ impl Backups {
                 changed.push((topic.id, description));
             }
         }
-        let save = |(id, description): (TopicId, SavedTopic)| async move {
-            if !may_replace {
+        let save = |(id, mut description): (TopicId, SavedTopic)| async move {
+            if !may_replace || !has_offsets {
                 match SavedTopic::load(store.objects(), store.owner(), id).await {
+                    // Older offsets are better than none.
+                    Ok((before, _)) if may_replace => description.groups = before.groups,
                     Err(error) if error.is_loss() => {}
                     exists => return exists.map(|_| (id, None)),
                 }

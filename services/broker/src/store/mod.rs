@@ -7,7 +7,7 @@ mod settings;
 mod watch;
 
 pub use restore::{list_stored_topics, restore_stored_topic};
-pub use settings::{check_settings, settle_new_topic};
+pub use settings::{apply_store_default, check_settings};
 pub use watch::{check_at_start, claim_store, watch};
 
 use crate::local::Local;

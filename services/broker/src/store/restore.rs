@@ -5,18 +5,26 @@ use super::{AT_ONCE, api_error, store_of};
 use crate::access::Caller;
 use crate::group::{Groups, member};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use std::time::Duration;
+use thalweg_core::config::{Overrides, TopicConfig};
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_core::metadata::shards::is_reserved;
 use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
 use thalweg_core::metadata::{Command, dry_run};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
+use thalweg_core::{ErrorCode, LeaderEpoch, PartitionId, Timestamp, TopicId, TopicName};
 use thalweg_partition::tier::RemoteStore;
 use thalweg_proto::{ApiError, v1};
 use thalweg_tier::topics::{self, SavedOffset, SavedTopic};
-use thalweg_tier::{Folder, Listing, Manifest, TierError};
+use thalweg_tier::{Folder, Listing, Manifest, ObjectStore, TierError, histories};
+use tokio::time::timeout;
 
+const RETENTION: &str = "retention.ms";
 /// The most topics on a page.
 const PAGE: usize = 1_000;
+/// The time limit of a listing. Clients wait a little longer.
+const LIST_TIME: Duration = Duration::from_secs(20);
+/// The most missing segments that an answer names for one partition.
+const MAX_MISSING: usize = 100;
 
 /// Serves ListStoredTopics.
 pub async fn list_stored_topics(
@@ -24,7 +32,14 @@ pub async fn list_stored_topics(
     _: &Caller,
     request: v1::ListStoredTopicsRequest,
 ) -> Result<v1::ListStoredTopicsResponse, ApiError> {
-    let objects = store_of(&groups.forwarder.local)?.objects();
+    let listed = timeout(LIST_TIME, list(store_of(&groups.forwarder.local)?.objects(), request)).await;
+    listed.map_err(|_| api_error(TierError::Unavailable(format!("no answer within {LIST_TIME:?}"))))?
+}
+
+async fn list(
+    objects: &dyn ObjectStore,
+    request: v1::ListStoredTopicsRequest,
+) -> Result<v1::ListStoredTopicsResponse, ApiError> {
     let after = request.page_token.rsplit_once('/').unwrap_or_default();
     let mut owners = topics::owners(objects).await.map_err(api_error)?;
     owners.retain(|owner| {
@@ -112,9 +127,15 @@ pub async fn restore_stored_topic(
     let brokers = image.brokers().filter(|broker| broker.takes_replicas()).count();
     let replication_factor =
         request.replication_factor.unwrap_or(count(saved.replication_factor.min(brokers)));
-    let mut overrides = saved.settings;
+    let (mut overrides, has_retention) = (saved.settings, request.configs.contains_key(RETENTION));
+    overrides.extend(request.configs);
     overrides.insert(ENABLE.to_owned(), "true".to_owned());
-    let (id, partitions) = (TopicId(rand::random()), count(saved.ends.len()));
+    // Partitions may have been added since the description was saved.
+    let (mut ends, with_objects) =
+        (saved.ends, topics::count_partitions(store.objects(), owner, source).await.map_err(api_error)?);
+    ends.resize(ends.len().max(with_objects), None);
+    let is_folder_shared = histories::is_shared(store.objects(), owner).await.map_err(api_error)?;
+    let (id, partitions) = (TopicId(rand::random()), count(ends.len()));
     let placement = PlacementSpec::Counts { partitions, replication_factor };
     let topic =
         CreateTopic { name: name.clone(), id, placement, overrides, seed: rand::random(), internal: false };
@@ -122,55 +143,81 @@ pub async fn restore_stored_topic(
     dry_run(&image, &Command::CreateTopic(topic.clone()))?;
 
     let folder_of = &folder_of;
-    let adopt = |index| async move {
-        adopt(store, folder_of(index)?, id, PartitionId(index)).await.map_err(api_error)
-    };
-    let adopted: Vec<_> = stream::iter(0..partitions).map(adopt).buffered(AT_ONCE).try_collect().await?;
-    let states = Vec::from_iter(adopted.iter().map(|(state, _)| *state));
+    let find = |index| async move { find(store, folder_of(index)?).await.map_err(api_error) };
+    let (manifests, missing): (Vec<_>, Vec<_>) =
+        stream::iter(0..partitions).map(find).buffered(AT_ONCE).try_collect().await?;
+    let last_written = |manifest: &Manifest| manifest.segments().last().map(|last| last.last_written);
+    let written = Vec::from_iter(manifests.iter().map(last_written));
+    if let Some(newest) = written.iter().flatten().max().filter(|_| !has_retention) {
+        check_retention(&topic.overrides, local.engine.clock.now().millis_since(*newest))?;
+    }
+    let adopt = |(index, manifest)| adopt(store, manifest, id, PartitionId(index));
+    let states: Vec<_> = stream::iter((0..).zip(manifests))
+        .map(adopt)
+        .buffered(AT_ONCE)
+        .try_collect()
+        .await
+        .map_err(api_error)?;
     (local.tier.propose)(TierChange::Restore { topic, partitions: states.clone() }).await?;
 
     let (name, states) = (name.as_str(), &states);
     let commit = |(group, offsets)| restore_group(groups, caller, group, offsets, (name, id), states);
     let groups = stream::iter(saved.groups).map(commit).buffered(AT_ONCE).collect().await;
-    let describe =
-        |((partition, (state, last_written)), known_end): ((i32, (TierState, Timestamp)), Option<i64>)| {
-            v1::RestoredPartition {
-                partition,
-                start_offset: state.start.get(),
-                end_offset: state.end.get(),
-                known_end_offset: known_end.unwrap_or(-1),
-                last_written_ms: last_written.as_millis(),
-            }
-        };
-    let partitions = (0..).zip(adopted).zip(saved.ends).map(describe).collect();
+    let describe = |(index, missing_segments): (usize, _)| v1::RestoredPartition {
+        partition: count(index),
+        start_offset: states[index].start.get(),
+        end_offset: states[index].end.get(),
+        known_end_offset: ends[index].unwrap_or(-1),
+        last_written_ms: written[index].unwrap_or(Timestamp::NONE).as_millis(),
+        missing_segments,
+    };
+    let partitions = missing.into_iter().enumerate().map(describe).collect();
+    let saved_at_ms = saved_at.as_millis();
     Ok(v1::RestoreStoredTopicResponse {
         name: name.to_owned(),
         partitions,
         groups,
-        saved_at_ms: saved_at.as_millis(),
+        saved_at_ms,
+        is_folder_shared,
     })
 }
 
-/// Writes a manifest for a partition of the new topic, with the segments of the newest one in `source`. Also returns when
-/// its last record was written.
+/// Refuses settings by which the newest record, which has this age, would expire at once.
+fn check_retention(settings: &Overrides, age_ms: i64) -> Result<(), ApiError> {
+    let config = TopicConfig::resolve(settings).ok().filter(|config| config.cleanup_policy.delete);
+    match config.and_then(|config| config.retention_ms).filter(|limit| age_ms > *limit) {
+        Some(limit) => {
+            let message = format!(
+                "all records are older than the topic's {RETENTION}={limit}, and would expire at once; restore it with another value, such as {RETENTION}=-1"
+            );
+            Err(ApiError::invalid("configs", message))
+        }
+        None => Ok(()),
+    }
+}
+
+/// The newest manifest of a folder, and the first offsets of its segments that lack an object.
+async fn find(store: &RemoteStore, folder: Folder) -> Result<(Manifest, Vec<i64>), TierError> {
+    let listing = Listing::of(store.objects(), folder).await?;
+    let manifest = listing.newest(store.objects(), store.reads()).await?;
+    let missing = listing
+        .incomplete(&manifest)
+        .take(MAX_MISSING)
+        .map(|id| id.base.max(manifest.start()).get())
+        .collect();
+    Ok((manifest, missing))
+}
+
+/// Writes the first manifest of a partition of the new topic, with the segments of `old`.
 async fn adopt(
     store: &RemoteStore,
-    source: Folder,
+    old: Manifest,
     topic: TopicId,
     index: PartitionId,
-) -> Result<(TierState, Timestamp), TierError> {
-    let listing = Listing::of(store.objects(), source.clone()).await?;
-    let mut newest = Ok(Manifest::new(source.clone(), Offset::ZERO));
-    for id in Vec::from_iter(listing.manifests()) {
-        newest = Manifest::load(store.objects(), source.clone(), id).await;
-        if !newest.as_ref().is_err_and(TierError::is_loss) {
-            break;
-        }
-    }
+) -> Result<TierState, TierError> {
     let folder = Folder::new(store.owner(), topic, index).expect("a cluster's id is short, and not empty");
     let id = ManifestId { number: 1, leader_epoch: LeaderEpoch(0), attempt: rand::random() };
-    let manifest = newest?.adopted_by(folder).store(store.objects(), id).await?;
-    Ok((manifest.state(), manifest.segments().last().map_or(Timestamp::NONE, |last| last.last_written)))
+    Ok(old.adopted_by(folder).store(store.objects(), id).await?.state())
 }
 
 /// Commits the offsets of a group. None is above the restored records, so that the group skips no new one.

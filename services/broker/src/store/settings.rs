@@ -25,7 +25,7 @@ pub fn check_settings(
 }
 
 /// Checks the settings of a new topic, and lets it use the store if that is the default.
-pub fn settle_new_topic(local: &Local, settings: &mut BTreeMap<String, String>) -> Result<(), ApiError> {
+pub fn apply_store_default(local: &Local, settings: &mut BTreeMap<String, String>) -> Result<(), ApiError> {
     let is_compacted = settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
     if local.config.store.is_default
         && !is_compacted

@@ -62,7 +62,7 @@ pub async fn watch(groups: Arc<Groups>, interval: Duration) {
     let work = async {
         let mut state = State::default();
         loop {
-            let mut pause = interval;
+            let (mut pause, begun) = (interval, Instant::now());
             match (is_in_use(&local.engine.metadata.snapshot()), store_of(local)) {
                 (false, _) => problems.clear(ProblemKind::ObjectStore, UNUSABLE),
                 (true, Err(_)) => {
@@ -71,7 +71,7 @@ pub async fn watch(groups: Arc<Groups>, interval: Duration) {
                 }
                 (true, Ok(store)) => match state.round(&groups, store).await {
                     Ok(is_done) => pause = if is_done { store.long_interval() } else { interval },
-                    Err(error) => state.failed(local, store, &error),
+                    Err(error) => state.failed(local, store, &error, begun),
                 },
             }
             tokio::time::sleep(pause).await;
@@ -83,13 +83,15 @@ pub async fn watch(groups: Arc<Groups>, interval: Duration) {
     }
 }
 
-/// What is remembered between two rounds.
+/// The state between two rounds.
 #[derive(Default)]
 struct State {
     /// Whether the check has succeeded since the last failure.
     is_checked: bool,
-    /// The number of failed rounds in a row.
-    failures: u32,
+    /// When the first of the failed rounds in a row began.
+    failing_since: Option<Instant>,
+    /// Whether that is reported.
+    is_reported: bool,
     /// The number of rounds in a row that have found another user of the folder.
     contested: u32,
     /// The deleted topics of the last round. Their readers have had time to learn of it.
@@ -124,12 +126,12 @@ impl State {
             engine.problems.clear(ProblemKind::ObjectStore, SHARED);
         }
         if image.active_brokers().next().is_some_and(|first| first.id == engine.me) {
-            self.backups.save(groups, store, &image, users == Users::OnlyThis).await?;
+            self.backups.save(groups, store, &image, users != Users::Others).await?;
             self.purge(local, store, &image).await?;
         } else {
             self.backups = Backups::default();
         }
-        self.failures = 0;
+        (self.failing_since, self.is_reported) = (None, false);
         engine.problems.clear(ProblemKind::ObjectStore, UNUSABLE);
         Ok(true)
     }
@@ -162,12 +164,13 @@ impl State {
         Ok(())
     }
 
-    fn failed(&mut self, local: &Local, store: &RemoteStore, error: &TierError) {
+    fn failed(&mut self, local: &Local, store: &RemoteStore, error: &TierError, begun: Instant) {
         store.counts().failed();
-        (self.is_checked, self.failures) = (false, self.failures.saturating_add(1));
+        self.is_checked = false;
+        let is_lasting = self.failing_since.get_or_insert(begun).elapsed() >= store.interval();
         // Only once, because the text changes with each attempt.
-        if self.failures == 2 {
-            let message = format!("old records cannot be read, and new ones stay on the disk: {error}");
+        if is_lasting && !std::mem::replace(&mut self.is_reported, true) {
+            let message = format!("new records stay on the disk, and old ones may not be readable: {error}");
             local.engine.problems.set(ProblemKind::ObjectStore, UNUSABLE, message, RUNBOOK);
         }
     }

@@ -1,6 +1,7 @@
 //! Flags and commands of the object store.
 
 use crate::error::CliError;
+use crate::values::key_value;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -60,6 +61,9 @@ pub enum StoreCommand {
         /// Number of replicas of each partition [default: as before, but at most the number of brokers]
         #[arg(long, env = "THALWEG_REPLICATION_FACTOR", value_name = "N")]
         replication_factor: Option<i32>,
+        /// Topic setting that replaces the saved one, for example retention.ms=-1. Can be repeated
+        #[arg(short, long = "config", env = "THALWEG_CONFIG", value_name = "K=V", value_parser = key_value)]
+        configs: Vec<(String, String)>,
     },
     /// Say that no copy of this cluster uses its folder, so that the brokers delete unused objects again
     Claim,

@@ -46,7 +46,7 @@ pub enum ConfigError {
     /// The topic would be compacted and have records in the object store.
     #[error(
         "a compacted topic cannot have records in the object store, because objects never change and old values would stay; \
-         set cleanup.policy=delete, or remote.storage.enable=false and remote.log.delete.on.disable=true first"
+         set cleanup.policy=delete or remote.storage.enable=false (remote.log.delete.on.disable=true deletes uploaded records)"
     )]
     CompactedInStore,
 }

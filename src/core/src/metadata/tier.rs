@@ -1,4 +1,4 @@
-//! What the metadata knows about the records of a partition in the object store (ADR 49).
+//! The metadata about the records of a partition in the object store (ADR 49).
 
 use super::command::{BrokerRef, CreateTopic};
 use crate::{LeaderEpoch, Offset, PartitionId, TopicId};

@@ -1,4 +1,4 @@
-//! What a log needs if its old segments are also in an object store. The log itself knows only its own disk: its start
+//! Functions for a log whose old segments are also in an object store. The log itself knows only its own disk: its start
 //! is the first local offset.
 
 use super::producers::{self, Unread};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use thalweg_core::batch::{BatchHeader, BatchIter};
 use thalweg_core::{Moment, Offset, Timestamp};
 
-/// What is known about the copies in the store.
+/// The state of the copies in the store.
 #[derive(Debug, Default)]
 pub(super) struct Uploads {
     /// Whether the store has older records. Retention must then leave no gap behind them.
@@ -58,7 +58,7 @@ impl Log {
         Ok(self.segments().get(count).map_or(self.log_end_offset(), |segment| segment.base()))
     }
 
-    /// What can be uploaded from `from` on, if anything.
+    /// The records that can be uploaded from `from` on, if any.
     pub fn next_upload(&self, from: Offset, now: Timestamp) -> Option<NextUpload> {
         self.next_closed(from, now).filter(|next| next.end <= self.last_stable_offset())
     }

@@ -15,7 +15,7 @@ use super::table::{Replica, Table, TopicReplicas};
 use super::{Assignment, Assignments, CatchUpCounts, Unreachable};
 use crate::errors;
 use crate::recovery::PreviousMetadata;
-use crate::tier::{RemoteStore, reaches};
+use crate::tier::{RemoteStore, continues_store};
 use crate::topic_settings::{TopicSettings, log_config};
 use crate::trace::Tracing;
 use crate::write_pace::WritePace;
@@ -466,7 +466,8 @@ impl ReplicaManager {
             log.confirm_end();
         }
         // Only an unclean election or a lost disk leaves a leader without the records that were uploaded.
-        if let Some(tier) = role.tier.as_deref().filter(|tier| role.leader == self.me && !reaches(log, tier))
+        if let Some(tier) =
+            role.tier.as_deref().filter(|tier| role.leader == self.me && !continues_store(log, tier))
         {
             log.mark_end_missing(tier.end);
         }

@@ -58,7 +58,7 @@ impl<'a> Leader<'a> {
         format!("{} in the object store", partition.topic_partition())
     }
 
-    /// What the metadata says now.
+    /// The committed state.
     pub fn state(&self) -> TierState {
         self.partition.tier_state().unwrap_or(TierState::EMPTY)
     }

@@ -17,7 +17,7 @@ mod task;
 mod upload;
 
 pub use remote::UploadLag;
-pub(crate) use remote::{Remote, reaches};
+pub(crate) use remote::{Remote, continues_store};
 pub(crate) use start::start_at_tier;
 pub use store::{RemoteStore, StoreCounts};
 pub use task::{Propose, TierContext, raise_start, run};

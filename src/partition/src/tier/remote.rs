@@ -1,4 +1,4 @@
-//! What a replica knows about the records of its partition in the object store.
+//! A replica's view of the records of its partition in the object store.
 
 use super::RemoteStore;
 use crate::replicas::Partition;
@@ -95,7 +95,7 @@ impl Remote {
 }
 
 impl Partition {
-    /// What the metadata says about the records in the object store.
+    /// The committed state of the records in the object store.
     pub fn tier_state(&self) -> Option<TierState> {
         self.role().tier.as_deref().copied()
     }
@@ -195,7 +195,7 @@ impl Partition {
 }
 
 /// Whether a log continues the records in the store: it reaches their end, and has the same last record.
-pub(crate) fn reaches(log: &Log, tier: &TierState) -> bool {
+pub(crate) fn continues_store(log: &Log, tier: &TierState) -> bool {
     let is_comparable = tier.has_records() && tier.last_epoch > LeaderEpoch::NONE;
     let own = is_comparable.then(|| log.epoch_of_record(Offset(tier.end.get() - 1))).flatten();
     log.log_end_offset() >= tier.end && own.is_none_or(|own| own == tier.last_epoch)

@@ -1,7 +1,7 @@
 //! Finds the manifest of a partition if the metadata does not know it, or names one that is gone.
 
+use super::continues_store;
 use super::leader::Leader;
-use super::reaches;
 use super::task::StepError;
 use std::sync::Arc;
 use thalweg_core::Offset;
@@ -37,7 +37,7 @@ impl Leader<'_> {
     }
 
     /// The newest manifest that has all records before those on the disk. It is cut to what is needed or was committed,
-    /// because the disk knows best what comes after that.
+    /// because the disk knows best what comes after that, unless the disk has less than the store.
     async fn search(
         &self,
         listing: &Listing,
@@ -47,6 +47,16 @@ impl Leader<'_> {
         let fit = |mut manifest: Manifest| {
             let log = self.partition.log();
             manifest.raise_start(state.start);
+            // Disks were lost together with the metadata. The log begins again at the end of this manifest.
+            let at = log.position();
+            let before_end = manifest.epochs().epoch_at(Offset(at.log_end.get() - 1));
+            let is_prefix = log.size_bytes() == 0
+                || at
+                    .last_epoch
+                    .is_some_and(|own| own < self.epoch && before_end.is_none_or(|stored| stored == own));
+            if state.is_outdated && is_prefix && manifest.end() > at.log_end {
+                return Some(manifest);
+            }
             if manifest.start() >= local_start.max(state.start.advance(1)) {
                 // Retention has deleted all that the disk lacks.
                 return Some(Manifest::new(manifest.folder().clone(), local_start));
@@ -54,7 +64,7 @@ impl Leader<'_> {
             (manifest.end() >= local_start).then_some(())?;
             [local_start.max(state.end), local_start].into_iter().find_map(|needed| {
                 manifest.keep_below(needed);
-                reaches(log, &manifest.state()).then(|| manifest.clone())
+                continues_store(log, &manifest.state()).then(|| manifest.clone())
             })
         };
         let (objects, mut is_any_lost) = (self.store.objects(), state.has_records());

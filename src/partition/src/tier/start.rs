@@ -41,29 +41,25 @@ pub(crate) async fn start_at_tier(
 async fn load(partition: &Arc<Partition>, end: Offset) -> Result<(Option<Arc<Manifest>>, Bytes), TierError> {
     let store = partition.remote().store()?;
     let _turn = store.turn().await;
-    let loaded = async {
-        let manifest = partition.manifest().await?;
+    let mut found = None;
+    let producers = async {
+        let manifest = found.insert(partition.manifest().await?);
         let last = manifest.segments_from(Offset(end.get() - 1)).first().filter(|last| last.end == end);
-        let producers = match last {
+        match last {
             // The producers of another cluster mean nothing here.
-            Some(last) if last.id.folder != *manifest.folder() => Bytes::new(),
-            Some(last) => store.reads().end_state(last).await?.producers,
+            Some(last) if last.id.folder != *manifest.folder() => Ok(Bytes::new()),
+            Some(last) => Ok(store.reads().end_state(last).await?.producers),
             None => {
-                return Err(TierError::OutOfRange {
-                    requested: end,
-                    start: manifest.start(),
-                    end: manifest.end(),
-                });
+                Err(TierError::OutOfRange { requested: end, start: manifest.start(), end: manifest.end() })
             }
-        };
-        Ok((Some(manifest), producers))
+        }
     };
-    match loaded.await {
+    match producers.await {
         // Waiting does not help. Producers that have written nothing since then begin a new epoch.
         Err(error) if error.is_loss() => {
             tracing::warn!(partition = %partition.topic_partition(), %error, "the log begins without the state of its producers");
-            Ok((None, Bytes::new()))
+            Ok((found, Bytes::new()))
         }
-        loaded => loaded,
+        producers => Ok((found, producers?)),
     }
 }

@@ -29,7 +29,7 @@ pub struct RemoteStore {
     counts: StoreCounts,
 }
 
-/// What a broker has done with its store.
+/// The counters of a broker's store.
 #[derive(Debug, Default)]
 pub struct StoreCounts {
     /// The bytes of uploaded batches.

@@ -1,7 +1,7 @@
 //! Runs one task for each replica that uses the object store.
 
 use super::leader::Leader;
-use super::{RemoteStore, reaches};
+use super::{RemoteStore, continues_store};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::{Lookup, Partition};
@@ -24,13 +24,13 @@ const FAILURES_TO_REPORT: u32 = 3;
 /// Proposes a change to the controllers, and waits until this broker's partitions have it.
 pub type Propose = Box<dyn Fn(TierChange) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
 
-/// What the tasks need from the broker.
+/// The parts of the broker that the tasks need.
 pub struct TierContext {
     /// The partition engine.
     pub engine: Arc<Engine>,
     /// The epoch of this broker's registration.
     pub own_epoch: watch::Receiver<Option<BrokerEpoch>>,
-    /// The way to the controllers.
+    /// Sends changes to the controllers.
     pub propose: Propose,
 }
 
@@ -97,7 +97,7 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
                     if let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index)
                         && running.insert(Arc::as_ptr(&partition).addr())
                     {
-                        tasks.spawn(keep(Arc::clone(&context), Arc::clone(store), partition));
+                        tasks.spawn(run_replica(Arc::clone(&context), Arc::clone(store), partition));
                     }
                 }
             }
@@ -111,7 +111,7 @@ pub async fn run(context: Arc<TierContext>) -> Result<(), JoinError> {
 }
 
 /// Does the work of one replica as long as it exists.
-async fn keep(
+async fn run_replica(
     context: Arc<TierContext>,
     store: Arc<RemoteStore>,
     partition: Arc<Partition>,
@@ -178,7 +178,7 @@ async fn release_local(
     let (log, state) = (Arc::clone(partition.log()), partition.tier_state());
     let mut result = Ok(());
     if let Some(state) =
-        state.filter(|state| state.has_records() && !state.is_outdated && reaches(&log, state))
+        state.filter(|state| state.has_records() && !state.is_outdated && continues_store(&log, state))
     {
         let _turn = match partition.remote().loaded().and_then(|loaded| loaded.id()) >= state.manifest {
             true => None,

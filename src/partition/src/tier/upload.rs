@@ -194,16 +194,16 @@ impl Leader<'_> {
     ) -> Result<Option<Segment>, TierError> {
         let others =
             other_replicas::others(&self.context.engine, self.partition).into_iter().map(Source::Replica);
-        let mut doubt = None;
+        let mut unanswered = None;
         for source in [Source::Disk].into_iter().chain(others) {
             match self.copy(source, range.clone(), state, last_written).await {
                 Ok(segment) => return Ok(Some(segment)),
                 Err(TierError::Log { code: ErrorCode::OffsetOutOfRange, .. } | TierError::Source { .. }) => {}
-                Err(error @ TierError::Log { .. }) => doubt = Some(error),
+                Err(error @ TierError::Log { .. }) => unanswered = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        doubt.map_or(Ok(None), Err)
+        unanswered.map_or(Ok(None), Err)
     }
 
     async fn copy(
@@ -250,8 +250,13 @@ impl Leader<'_> {
             }
             Source::Replica(id) => {
                 let answer = other_replicas::read_for_upload(engine, self.partition, id, at).await;
-                let answer =
-                    answer.map_err(|error| TierError::Log { code: error.code, message: error.message })?;
+                let answer = answer.map_err(|error| TierError::Log {
+                    code: error.code,
+                    message: format!(
+                        "broker {id} may have records that the store lacks, but fails: {}",
+                        error.message
+                    ),
+                })?;
                 let is_behind = answer.log_start_offset <= at.get() && answer.last_stable_offset < end.get();
                 let aborted = thalweg_tier::decode_aborted(answer.aborted)
                     .filter(|_| !is_behind)

@@ -48,6 +48,8 @@ impl Polling<'_> {
         let mut watch = may_watch.then(|| self.groups.watches.find(&owner)).flatten();
         // Only once, so that a partition that cannot be watched is fetched instead.
         let mut to_watch = may_watch.then_some(owner);
+        // Only once, or steady news would keep a slow fetch from ending.
+        let mut may_begin_again = true;
         loop {
             self.resolve(wanted, &mut found).await?;
             let at_once =
@@ -62,7 +64,10 @@ impl Polling<'_> {
                 (Some(request), true) => tokio::select! {
                     fetched = self.fetch(request) => Some(fetched),
                     // The fetch may be waiting for a leader or a disk.
-                    Some(()) = tokio::time::sleep(SLOW_FETCH).then(|()| OptionFuture::from(news)) => continue,
+                    Some(()) = tokio::time::sleep(SLOW_FETCH).then(|()| OptionFuture::from(news)), if may_begin_again => {
+                        may_begin_again = false;
+                        continue;
+                    }
                 },
                 (None, true) => None,
                 (request, false) => match self.wait(request, news, wanted).await? {

@@ -30,11 +30,17 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                 "the folder is claimed; the brokers delete unused objects again, unless another cluster still writes there",
             )
         }
-        Some(StoreCommand::Restore { topics, from_cluster, new_name, replication_factor }) => {
+        Some(StoreCommand::Restore { topics, from_cluster, new_name, replication_factor, configs }) => {
             if new_name.is_some() && topics.len() > 1 {
                 return Err(CliError::usage("--as needs a single topic"));
             }
             let stored = list(from_cluster.as_deref().unwrap_or_default()).await?;
+            if let Some(id) = from_cluster.filter(|_| stored.is_empty()) {
+                return Err(CliError::failed(format_args!(
+                    "the object store has no topics of a cluster with the id {id}"
+                ))
+                .with_hint("list the topics with the ids of their clusters: thalweg cluster store"));
+            }
             let chosen = topics.iter().map(|name| choose(&stored, name)).collect::<Result<Vec<_>, _>>()?;
             let (mut restored, mut failure) = (Vec::new(), None);
             for proto::StoredTopic { cluster_id, topic_id, .. } in chosen.into_iter().cloned() {
@@ -45,6 +51,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                         topic_id,
                         name,
                         replication_factor,
+                        configs: configs.iter().cloned().collect(),
                     })
                     .await
                 {
@@ -65,7 +72,15 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
             }
             let lacks_groups =
                 restored.iter().flat_map(|topic| &topic.groups).any(|group| group.error.is_some());
+            let lacks_objects = restored
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .any(|one| !one.missing_segments.is_empty());
             failure
+                .or(lacks_objects.then(|| {
+                    CliError::failed("objects are missing in the store")
+                        .with_hint("see docs/runbooks/object-store.md")
+                }))
                 .or(lacks_groups.then(|| CliError::failed("the offsets of some groups were not restored")))
                 .map_or(Ok(()), Err)
         }
@@ -140,12 +155,21 @@ fn report(topic: &proto::RestoreStoredTopicResponse) -> Vec<String> {
     let mut lines = vec![format!("restored topic {}", topic.name)];
     lines.extend(table(&Vec::from_iter([head].into_iter().chain(topic.partitions.iter().map(row)))));
     lines.push(format!("Records that were written after {} may be missing too.", time(topic.saved_at_ms)));
+    for one in topic.partitions.iter().filter(|one| !one.missing_segments.is_empty()) {
+        lines.push(format!(
+            "The segments of partition {} at the offsets {:?} are missing. Readers stop there.",
+            one.partition, one.missing_segments
+        ));
+    }
+    if topic.is_folder_shared {
+        lines.push("A copy of the old cluster, or restored controllers, have used its folder too. The newest records can be those of either.".to_owned());
+    }
     lines.extend(topic.groups.iter().map(|group| {
         let id = group.group_id.escape_debug();
         match (&group.error, group.partitions_ahead) {
             (Some(error), _) => format!("the offsets of group {id} were not restored: {}", error.message),
             (None, 0) => format!("restored the offsets of group {id}"),
-            (None, ahead) => format!("restored the offsets of group {id}; in {ahead} partitions it had read further, and continues at the end"),
+            (None, ahead) => format!("restored the offsets of group {id}; it had read further in {ahead} of the partitions, and continues at their end"),
         }
     }));
     lines
@@ -160,12 +184,14 @@ fn restored_json(topic: &proto::RestoreStoredTopicResponse) -> Value {
             "end_offset": one.end_offset,
             "known_end_offset": known(one.known_end_offset),
             "last_written_ms": known(one.last_written_ms),
+            "missing_segments": one.missing_segments,
         })
     };
     let group = |one: &proto::RestoredGroup| json!({"group_id": one.group_id, "partitions_ahead": one.partitions_ahead, "error": one.error.as_ref().map(|error| &error.message)});
     json!({
         "name": topic.name,
         "saved_at_ms": topic.saved_at_ms,
+        "is_folder_shared": topic.is_folder_shared,
         "partitions": topic.partitions.iter().map(partition).collect::<Value>(),
         "groups": topic.groups.iter().map(group).collect::<Value>(),
     })

@@ -7,7 +7,7 @@ use crate::config::ConfigError;
 use crate::metadata::command::{CreateTopic, PlacementSpec, Refusal, Response};
 use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::metadata::tier::{PartitionLeader, TierChange, TierState};
-use crate::{LeaderEpoch, Offset};
+use crate::{LeaderEpoch, Offset, PartitionEpoch};
 use std::sync::Arc;
 
 pub(super) fn change(image: &mut MetadataImage, change: &TierChange) -> Result<Response, Refusal> {
@@ -65,7 +65,12 @@ fn update(
     if state.has_records() && topic.config.cleanup_policy.compact {
         return Err(config_refusal(&ConfigError::CompactedInStore, "configs"));
     }
-    let after = PartitionImage { tier: Some(Box::new(state)), ..before.as_ref().clone() };
+    let mut after = PartitionImage { tier: Some(Box::new(state)), ..before.as_ref().clone() };
+    // Uploads of a lost history can have epochs that no disk remembers. New records must have a later one.
+    if before.tier.as_ref().is_some_and(|tier| tier.is_outdated) && state.last_epoch >= after.leader_epoch {
+        after.leader_epoch = LeaderEpoch(state.last_epoch.get().saturating_add(1));
+        after.partition_epoch = PartitionEpoch(after.partition_epoch.get().saturating_add(1));
+    }
     // The partition exists, so its index is not negative.
     let index = usize::try_from(by.partition.get()).unwrap_or(usize::MAX);
     let changes = TopicChanges { topic: topic.name.clone(), partitions: vec![(index, after)] };

@@ -1,0 +1,97 @@
+//! [`FolderStore`]: a store in a folder, which fails while another folder is in its place.
+//!
+//! A file system can be unmounted under a running broker. Uploads would then go into the mount point, and the brokers
+//! would delete their own copies.
+
+use async_trait::async_trait;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryFutureExt};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::{fmt, io};
+use thalweg_runtime::blocking;
+
+/// The objects in a folder.
+#[derive(Debug, Clone)]
+pub(crate) struct FolderStore {
+    files: Arc<LocalFileSystem>,
+    path: Arc<std::path::Path>,
+    /// The folder's inode. Its device can change with a new mount.
+    inode: u64,
+}
+
+impl FolderStore {
+    /// Opens a folder that exists.
+    pub fn open(path: &std::path::Path) -> Result<FolderStore> {
+        let files = LocalFileSystem::new_with_prefix(path)?.with_fsync(true).with_automatic_cleanup(true);
+        Ok(FolderStore {
+            files: Arc::new(files),
+            path: path.into(),
+            inode: path.metadata().map_err(failed)?.ino(),
+        })
+    }
+
+    /// The files, if the folder is still the one that was opened.
+    async fn files(self) -> Result<Arc<LocalFileSystem>> {
+        let check = move || match self.path.metadata() {
+            Ok(found) if found.ino() == self.inode => Ok(self.files),
+            _ => Err(failed(io::Error::other(format!(
+                "{} is gone or was replaced; mount it again, or restart the broker if it is the right folder",
+                self.path.display()
+            )))),
+        };
+        blocking::run(check).await.map_err(failed)?
+    }
+}
+
+fn failed(error: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::Generic { store: "folder", source: Box::new(error) }
+}
+
+impl fmt::Display for FolderStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.files.fmt(f)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for FolderStore {
+    async fn put_opts(&self, key: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.clone().files().await?.put_opts(key, payload, options).await
+    }
+
+    async fn put_multipart_opts(
+        &self,
+        key: &Path,
+        options: PutMultipartOptions,
+    ) -> Result<Box<dyn MultipartUpload>> {
+        self.clone().files().await?.put_multipart_opts(key, options).await
+    }
+
+    async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
+        self.clone().files().await?.get_opts(key, options).await
+    }
+
+    fn delete_stream(&self, keys: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        self.clone().files().map_ok(|files| files.delete_stream(keys)).try_flatten_stream().boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let prefix = prefix.cloned();
+        self.clone().files().map_ok(move |files| files.list(prefix.as_ref())).try_flatten_stream().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.clone().files().await?.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.clone().files().await?.copy_opts(from, to, options).await
+    }
+}
