@@ -109,7 +109,7 @@ def measure(settings: Settings) -> Table:
         reader = pool.submit(cluster.run, f"bench fetch --topic large --rate 100000 --seconds {settings.size(15, 0.1)}")
         beside = write_p99(settings, cluster, f"{TIERED} -c remote.max.lag.ms=2s")
         reader.result()
-        yield ["p99 of writes beside uploads and a reader at 100 MB/s, against alone, ms", beside, alone, beside / alone]
+        yield ["p99 of writes beside uploads and a reader, against alone, ms", beside, alone, beside / alone]
     with SlowProxy(("127.0.0.1", 0), socketserver.BaseRequestHandler) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         endpoint, megabytes = f"http://127.0.0.1:{proxy.server_address[1]}", settings.size(2_000, 10)

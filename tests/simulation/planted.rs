@@ -51,12 +51,11 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
         Bug::MarkerBeforeDecision => 22,
-        Bug::CommitBeforeDurable => 21,
-        Bug::WriteWithoutJoining => 20,
-        Bug::NextMarkerDecides => 13,
+        Bug::WriteWithoutJoining => 23,
+        Bug::NextMarkerDecides => 15,
         Bug::MoveBeforeGivenBack => 8,
         Bug::UnfencedOwner => 7,
-        Bug::AckBeforeSync => 6,
+        Bug::AckBeforeSync | Bug::CommitBeforeDurable => 6,
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
         Bug::CommitOfAnybody
         | Bug::InSyncWithoutEnd

@@ -4000,8 +4000,10 @@ type RestoreStoredTopicRequest struct {
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
 	ReplicationFactor *int32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Settings that replace the saved ones. If all records are older than the saved retention.ms, it must be set here.
+	Configs       map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicRequest) Reset() {
@@ -4062,6 +4064,13 @@ func (x *RestoreStoredTopicRequest) GetReplicationFactor() int32 {
 	return 0
 }
 
+func (x *RestoreStoredTopicRequest) GetConfigs() map[string]string {
+	if x != nil {
+		return x.Configs
+	}
+	return nil
+}
+
 // What was restored.
 type RestoreStoredTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4072,9 +4081,12 @@ type RestoreStoredTopicResponse struct {
 	// One entry for each group that had offsets.
 	Groups []*RestoredGroup `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	// See StoredTopic.saved_at_ms.
-	SavedAtMs     int64 `protobuf:"varint,4,opt,name=saved_at_ms,json=savedAtMs,proto3" json:"saved_at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SavedAtMs int64 `protobuf:"varint,4,opt,name=saved_at_ms,json=savedAtMs,proto3" json:"saved_at_ms,omitempty"`
+	// Whether a copy of the old cluster, or restored controllers, have also written to its folder, and nobody has claimed
+	// it. The newest records and the offsets of groups can then be those of either.
+	IsFolderShared bool `protobuf:"varint,5,opt,name=is_folder_shared,json=isFolderShared,proto3" json:"is_folder_shared,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicResponse) Reset() {
@@ -4135,6 +4147,13 @@ func (x *RestoreStoredTopicResponse) GetSavedAtMs() int64 {
 	return 0
 }
 
+func (x *RestoreStoredTopicResponse) GetIsFolderShared() bool {
+	if x != nil {
+		return x.IsFolderShared
+	}
+	return false
+}
+
 // The restored records of a partition.
 type RestoredPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4149,8 +4168,10 @@ type RestoredPartition struct {
 	KnownEndOffset int64 `protobuf:"varint,4,opt,name=known_end_offset,json=knownEndOffset,proto3" json:"known_end_offset,omitempty"`
 	// When the last restored record was written, in milliseconds since the Unix epoch; -1 if there is none.
 	LastWrittenMs int64 `protobuf:"varint,5,opt,name=last_written_ms,json=lastWrittenMs,proto3" json:"last_written_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The first offsets of up to 100 segments whose objects are missing. Readers stop there.
+	MissingSegments []int64 `protobuf:"varint,6,rep,packed,name=missing_segments,json=missingSegments,proto3" json:"missing_segments,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RestoredPartition) Reset() {
@@ -4216,6 +4237,13 @@ func (x *RestoredPartition) GetLastWrittenMs() int64 {
 		return x.LastWrittenMs
 	}
 	return 0
+}
+
+func (x *RestoredPartition) GetMissingSegments() []int64 {
+	if x != nil {
+		return x.MissingSegments
+	}
+	return nil
 }
 
 // The restored offsets of a group.
@@ -4640,28 +4668,34 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
 	"\vgroup_count\x18\a \x01(\rR\n" +
 	"groupCount\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xb4\x01\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xbe\x02\n" +
 	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x122\n" +
-	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01B\x15\n" +
-	"\x13_replication_factor\"\xc2\x01\n" +
+	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12L\n" +
+	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x1a:\n" +
+	"\fConfigsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
+	"\x13_replication_factor\"\xec\x01\n" +
 	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x1d.thalweg.v1.RestoredPartitionR\n" +
 	"partitions\x121\n" +
 	"\x06groups\x18\x03 \x03(\v2\x19.thalweg.v1.RestoredGroupR\x06groups\x12\x1e\n" +
-	"\vsaved_at_ms\x18\x04 \x01(\x03R\tsavedAtMs\"\xc5\x01\n" +
+	"\vsaved_at_ms\x18\x04 \x01(\x03R\tsavedAtMs\x12(\n" +
+	"\x10is_folder_shared\x18\x05 \x01(\bR\x0eisFolderShared\"\xf0\x01\n" +
 	"\x11RestoredPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03R\tendOffset\x12(\n" +
 	"\x10known_end_offset\x18\x04 \x01(\x03R\x0eknownEndOffset\x12&\n" +
-	"\x0flast_written_ms\x18\x05 \x01(\x03R\rlastWrittenMs\"~\n" +
+	"\x0flast_written_ms\x18\x05 \x01(\x03R\rlastWrittenMs\x12)\n" +
+	"\x10missing_segments\x18\x06 \x03(\x03R\x0fmissingSegments\"~\n" +
 	"\rRestoredGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12)\n" +
 	"\x10partitions_ahead\x18\x02 \x01(\rR\x0fpartitionsAhead\x12'\n" +
@@ -4717,7 +4751,7 @@ func file_thalweg_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_thalweg_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_thalweg_v1_admin_proto_goTypes = []any{
 	(ProcessKind)(0),                      // 0: thalweg.v1.ProcessKind
 	(*CreateTopicsRequest)(nil),           // 1: thalweg.v1.CreateTopicsRequest
@@ -4793,8 +4827,9 @@ var file_thalweg_v1_admin_proto_goTypes = []any{
 	nil,                                   // 71: thalweg.v1.Topic.ConfigsEntry
 	nil,                                   // 72: thalweg.v1.AlterConfigsRequest.SetEntry
 	nil,                                   // 73: thalweg.v1.AlterConfigsResponse.ConfigsEntry
-	(*Error)(nil),                         // 74: thalweg.v1.Error
-	(Routing)(0),                          // 75: thalweg.v1.Routing
+	nil,                                   // 74: thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
+	(*Error)(nil),                         // 75: thalweg.v1.Error
+	(Routing)(0),                          // 76: thalweg.v1.Routing
 }
 var file_thalweg_v1_admin_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.CreateTopicsRequest.topics:type_name -> thalweg.v1.NewTopic
@@ -4802,13 +4837,13 @@ var file_thalweg_v1_admin_proto_depIdxs = []int32{
 	3,  // 2: thalweg.v1.NewTopic.assignments:type_name -> thalweg.v1.ReplicaAssignment
 	5,  // 3: thalweg.v1.CreateTopicsResponse.results:type_name -> thalweg.v1.CreateTopicResult
 	15, // 4: thalweg.v1.CreateTopicResult.topic:type_name -> thalweg.v1.Topic
-	74, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
+	75, // 5: thalweg.v1.CreateTopicResult.error:type_name -> thalweg.v1.Error
 	8,  // 6: thalweg.v1.DeleteTopicsResponse.results:type_name -> thalweg.v1.DeleteTopicResult
-	74, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
+	75, // 7: thalweg.v1.DeleteTopicResult.error:type_name -> thalweg.v1.Error
 	11, // 8: thalweg.v1.ListTopicsResponse.topics:type_name -> thalweg.v1.TopicListing
 	14, // 9: thalweg.v1.DescribeTopicsResponse.results:type_name -> thalweg.v1.DescribeTopicResult
 	15, // 10: thalweg.v1.DescribeTopicResult.topic:type_name -> thalweg.v1.Topic
-	74, // 11: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
+	75, // 11: thalweg.v1.DescribeTopicResult.error:type_name -> thalweg.v1.Error
 	16, // 12: thalweg.v1.Topic.partitions:type_name -> thalweg.v1.Partition
 	71, // 13: thalweg.v1.Topic.configs:type_name -> thalweg.v1.Topic.ConfigsEntry
 	3,  // 14: thalweg.v1.CreatePartitionsRequest.assignments:type_name -> thalweg.v1.ReplicaAssignment
@@ -4817,78 +4852,79 @@ var file_thalweg_v1_admin_proto_depIdxs = []int32{
 	72, // 17: thalweg.v1.AlterConfigsRequest.set:type_name -> thalweg.v1.AlterConfigsRequest.SetEntry
 	73, // 18: thalweg.v1.AlterConfigsResponse.configs:type_name -> thalweg.v1.AlterConfigsResponse.ConfigsEntry
 	25, // 19: thalweg.v1.DeleteRecordsRequest.partitions:type_name -> thalweg.v1.DeleteRecordsPartition
-	75, // 20: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
+	76, // 20: thalweg.v1.DeleteRecordsRequest.routing:type_name -> thalweg.v1.Routing
 	27, // 21: thalweg.v1.DeleteRecordsResponse.results:type_name -> thalweg.v1.DeleteRecordsResult
-	74, // 22: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
+	75, // 22: thalweg.v1.DeleteRecordsResult.error:type_name -> thalweg.v1.Error
 	28, // 23: thalweg.v1.ElectLeadersRequest.partitions:type_name -> thalweg.v1.TopicPartition
 	28, // 24: thalweg.v1.ElectLeadersResponse.elected:type_name -> thalweg.v1.TopicPartition
 	32, // 25: thalweg.v1.ReassignPartitionsRequest.reassignments:type_name -> thalweg.v1.PartitionReassignment
 	34, // 26: thalweg.v1.ReassignPartitionsResponse.results:type_name -> thalweg.v1.ReassignResult
-	74, // 27: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
+	75, // 27: thalweg.v1.ReassignResult.error:type_name -> thalweg.v1.Error
 	37, // 28: thalweg.v1.ListReassignmentsResponse.reassignments:type_name -> thalweg.v1.Reassignment
 	50, // 29: thalweg.v1.DescribeFeaturesResponse.processes:type_name -> thalweg.v1.FeatureSupport
 	0,  // 30: thalweg.v1.FeatureSupport.kind:type_name -> thalweg.v1.ProcessKind
 	55, // 31: thalweg.v1.ListSetAsideResponse.data:type_name -> thalweg.v1.SetAsideData
 	58, // 32: thalweg.v1.RestoreSetAsideResponse.results:type_name -> thalweg.v1.RestoreSetAsideResult
-	74, // 33: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
+	75, // 33: thalweg.v1.RestoreSetAsideResult.error:type_name -> thalweg.v1.Error
 	63, // 34: thalweg.v1.ListStoredTopicsResponse.topics:type_name -> thalweg.v1.StoredTopic
-	74, // 35: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
-	66, // 36: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
-	67, // 37: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
-	74, // 38: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
-	1,  // 39: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
-	6,  // 40: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
-	9,  // 41: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
-	12, // 42: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
-	17, // 43: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
-	19, // 44: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
-	22, // 45: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
-	24, // 46: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
-	29, // 47: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
-	31, // 48: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
-	35, // 49: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
-	38, // 50: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
-	40, // 51: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
-	42, // 52: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
-	44, // 53: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
-	46, // 54: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
-	53, // 55: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
-	56, // 56: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
-	59, // 57: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
-	61, // 58: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
-	64, // 59: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
-	68, // 60: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
-	48, // 61: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
-	51, // 62: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
-	4,  // 63: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
-	7,  // 64: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
-	10, // 65: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
-	13, // 66: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
-	18, // 67: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
-	20, // 68: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
-	23, // 69: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
-	26, // 70: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
-	30, // 71: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
-	33, // 72: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
-	36, // 73: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
-	39, // 74: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
-	41, // 75: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
-	43, // 76: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
-	45, // 77: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
-	47, // 78: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
-	54, // 79: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
-	57, // 80: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
-	60, // 81: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
-	62, // 82: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
-	65, // 83: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
-	69, // 84: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
-	49, // 85: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
-	52, // 86: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
-	63, // [63:87] is the sub-list for method output_type
-	39, // [39:63] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	75, // 35: thalweg.v1.StoredTopic.error:type_name -> thalweg.v1.Error
+	74, // 36: thalweg.v1.RestoreStoredTopicRequest.configs:type_name -> thalweg.v1.RestoreStoredTopicRequest.ConfigsEntry
+	66, // 37: thalweg.v1.RestoreStoredTopicResponse.partitions:type_name -> thalweg.v1.RestoredPartition
+	67, // 38: thalweg.v1.RestoreStoredTopicResponse.groups:type_name -> thalweg.v1.RestoredGroup
+	75, // 39: thalweg.v1.RestoredGroup.error:type_name -> thalweg.v1.Error
+	1,  // 40: thalweg.v1.AdminService.CreateTopics:input_type -> thalweg.v1.CreateTopicsRequest
+	6,  // 41: thalweg.v1.AdminService.DeleteTopics:input_type -> thalweg.v1.DeleteTopicsRequest
+	9,  // 42: thalweg.v1.AdminService.ListTopics:input_type -> thalweg.v1.ListTopicsRequest
+	12, // 43: thalweg.v1.AdminService.DescribeTopics:input_type -> thalweg.v1.DescribeTopicsRequest
+	17, // 44: thalweg.v1.AdminService.CreatePartitions:input_type -> thalweg.v1.CreatePartitionsRequest
+	19, // 45: thalweg.v1.AdminService.DescribeConfigs:input_type -> thalweg.v1.DescribeConfigsRequest
+	22, // 46: thalweg.v1.AdminService.AlterConfigs:input_type -> thalweg.v1.AlterConfigsRequest
+	24, // 47: thalweg.v1.AdminService.DeleteRecords:input_type -> thalweg.v1.DeleteRecordsRequest
+	29, // 48: thalweg.v1.AdminService.ElectLeaders:input_type -> thalweg.v1.ElectLeadersRequest
+	31, // 49: thalweg.v1.AdminService.ReassignPartitions:input_type -> thalweg.v1.ReassignPartitionsRequest
+	35, // 50: thalweg.v1.AdminService.ListReassignments:input_type -> thalweg.v1.ListReassignmentsRequest
+	38, // 51: thalweg.v1.AdminService.DrainBroker:input_type -> thalweg.v1.DrainBrokerRequest
+	40, // 52: thalweg.v1.AdminService.UnregisterBroker:input_type -> thalweg.v1.UnregisterBrokerRequest
+	42, // 53: thalweg.v1.AdminService.UnregisterCoordinator:input_type -> thalweg.v1.UnregisterCoordinatorRequest
+	44, // 54: thalweg.v1.AdminService.AddVoter:input_type -> thalweg.v1.AddVoterRequest
+	46, // 55: thalweg.v1.AdminService.RemoveVoter:input_type -> thalweg.v1.RemoveVoterRequest
+	53, // 56: thalweg.v1.AdminService.ListSetAside:input_type -> thalweg.v1.ListSetAsideRequest
+	56, // 57: thalweg.v1.AdminService.RestoreSetAside:input_type -> thalweg.v1.RestoreSetAsideRequest
+	59, // 58: thalweg.v1.AdminService.DeleteSetAside:input_type -> thalweg.v1.DeleteSetAsideRequest
+	61, // 59: thalweg.v1.AdminService.ListStoredTopics:input_type -> thalweg.v1.ListStoredTopicsRequest
+	64, // 60: thalweg.v1.AdminService.RestoreStoredTopic:input_type -> thalweg.v1.RestoreStoredTopicRequest
+	68, // 61: thalweg.v1.AdminService.ClaimStore:input_type -> thalweg.v1.ClaimStoreRequest
+	48, // 62: thalweg.v1.AdminService.DescribeFeatures:input_type -> thalweg.v1.DescribeFeaturesRequest
+	51, // 63: thalweg.v1.AdminService.UpgradeFeatures:input_type -> thalweg.v1.UpgradeFeaturesRequest
+	4,  // 64: thalweg.v1.AdminService.CreateTopics:output_type -> thalweg.v1.CreateTopicsResponse
+	7,  // 65: thalweg.v1.AdminService.DeleteTopics:output_type -> thalweg.v1.DeleteTopicsResponse
+	10, // 66: thalweg.v1.AdminService.ListTopics:output_type -> thalweg.v1.ListTopicsResponse
+	13, // 67: thalweg.v1.AdminService.DescribeTopics:output_type -> thalweg.v1.DescribeTopicsResponse
+	18, // 68: thalweg.v1.AdminService.CreatePartitions:output_type -> thalweg.v1.CreatePartitionsResponse
+	20, // 69: thalweg.v1.AdminService.DescribeConfigs:output_type -> thalweg.v1.DescribeConfigsResponse
+	23, // 70: thalweg.v1.AdminService.AlterConfigs:output_type -> thalweg.v1.AlterConfigsResponse
+	26, // 71: thalweg.v1.AdminService.DeleteRecords:output_type -> thalweg.v1.DeleteRecordsResponse
+	30, // 72: thalweg.v1.AdminService.ElectLeaders:output_type -> thalweg.v1.ElectLeadersResponse
+	33, // 73: thalweg.v1.AdminService.ReassignPartitions:output_type -> thalweg.v1.ReassignPartitionsResponse
+	36, // 74: thalweg.v1.AdminService.ListReassignments:output_type -> thalweg.v1.ListReassignmentsResponse
+	39, // 75: thalweg.v1.AdminService.DrainBroker:output_type -> thalweg.v1.DrainBrokerResponse
+	41, // 76: thalweg.v1.AdminService.UnregisterBroker:output_type -> thalweg.v1.UnregisterBrokerResponse
+	43, // 77: thalweg.v1.AdminService.UnregisterCoordinator:output_type -> thalweg.v1.UnregisterCoordinatorResponse
+	45, // 78: thalweg.v1.AdminService.AddVoter:output_type -> thalweg.v1.AddVoterResponse
+	47, // 79: thalweg.v1.AdminService.RemoveVoter:output_type -> thalweg.v1.RemoveVoterResponse
+	54, // 80: thalweg.v1.AdminService.ListSetAside:output_type -> thalweg.v1.ListSetAsideResponse
+	57, // 81: thalweg.v1.AdminService.RestoreSetAside:output_type -> thalweg.v1.RestoreSetAsideResponse
+	60, // 82: thalweg.v1.AdminService.DeleteSetAside:output_type -> thalweg.v1.DeleteSetAsideResponse
+	62, // 83: thalweg.v1.AdminService.ListStoredTopics:output_type -> thalweg.v1.ListStoredTopicsResponse
+	65, // 84: thalweg.v1.AdminService.RestoreStoredTopic:output_type -> thalweg.v1.RestoreStoredTopicResponse
+	69, // 85: thalweg.v1.AdminService.ClaimStore:output_type -> thalweg.v1.ClaimStoreResponse
+	49, // 86: thalweg.v1.AdminService.DescribeFeatures:output_type -> thalweg.v1.DescribeFeaturesResponse
+	52, // 87: thalweg.v1.AdminService.UpgradeFeatures:output_type -> thalweg.v1.UpgradeFeaturesResponse
+	64, // [64:88] is the sub-list for method output_type
+	40, // [40:64] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_admin_proto_init() }
@@ -4906,7 +4942,7 @@ func file_thalweg_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_admin_proto_rawDesc), len(file_thalweg_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   73,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

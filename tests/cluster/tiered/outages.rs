@@ -63,6 +63,8 @@ fn brokers_start_write_and_serve_new_records_while_the_store_is_down() {
                 == lines(100..300)
         );
         assert_eq!(offset_of(&cluster, OffsetSpec::EarliestLocal), 100);
+        // This closes a segment.
+        produce(&cluster, 300..301);
         let leader = cluster.describe("t")[0].leader;
         assert!(metric(&cluster, leader, "thalweg_store_upload_lag_bytes") > 200_000.0);
         assert!(metric(&cluster, leader, "thalweg_store_upload_lag_seconds") > 0.0);

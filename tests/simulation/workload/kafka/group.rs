@@ -180,12 +180,14 @@ impl Client {
             };
             holds.push((place, session, run_state.history.borrow_mut().groups.hold(hold), None));
         }
-        for turn in 0.. {
+        let mut turn = 0;
+        loop {
             if !self.keeps_assignment(member).await || !self.stays(end) {
                 break;
             }
-            let count = holds.len().max(1);
-            let Some((place, session, hold, position)) = holds.get_mut(turn % count) else {
+            let at = turn % holds.len().max(1);
+            turn += 1;
+            let Some((place, session, hold, position)) = holds.get_mut(at) else {
                 sleep(Duration::from_secs(1)).await;
                 continue;
             };
@@ -202,6 +204,10 @@ impl Client {
             let Some(records) = fetched.ok().flatten().filter(|records| !records.is_empty()) else {
                 continue;
             };
+            // A fetch returns one segment at most. At the end, a member catches up before it waits for quiet partitions.
+            if run_state.phase() >= Phase::Finish {
+                turn = at;
+            }
             let poll = Poll { process, session: *session, partition: place.0, at: run_state.now(), records };
             run_state.history.borrow_mut().polls.push(poll);
             let commit = run_state.history.borrow_mut().groups.commit(*hold, *position, run_state.now());

@@ -235,7 +235,10 @@ impl Client {
         }
         let mut request = kafka::fetch_request(place.1, place.2, *position);
         request.isolation_level = i8::from(view == View::Committed);
-        request.topics[0].partitions[0].partition_max_bytes = *self.dice.pick(&[1, 2_000, 1 << 20]);
+        let max_bytes = *self.dice.pick(&[1, 2_000, 1 << 20]);
+        // At the end, readers catch up as fast as they can.
+        request.topics[0].partitions[0].partition_max_bytes =
+            if self.run_state.phase() < Phase::Finish { max_bytes } else { 1 << 20 };
         (request.rack_id, request.session_epoch) = (self.rack.as_str().into(), 0);
         let wanted = request.topics[0].clone();
         let is_same =

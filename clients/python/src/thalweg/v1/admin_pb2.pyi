@@ -647,42 +647,55 @@ class StoredTopic(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class RestoreStoredTopicRequest(_message.Message):
-    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor")
+    __slots__ = ("cluster_id", "topic_id", "name", "replication_factor", "configs")
+    class ConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    CONFIGS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     topic_id: str
     name: str
     replication_factor: int
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ...) -> None: ...
+    configs: _containers.ScalarMap[str, str]
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
-    __slots__ = ("name", "partitions", "groups", "saved_at_ms")
+    __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     SAVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_FOLDER_SHARED_FIELD_NUMBER: _ClassVar[int]
     name: str
     partitions: _containers.RepeatedCompositeFieldContainer[RestoredPartition]
     groups: _containers.RepeatedCompositeFieldContainer[RestoredGroup]
     saved_at_ms: int
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ...) -> None: ...
+    is_folder_shared: bool
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ...) -> None: ...
 
 class RestoredPartition(_message.Message):
-    __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms")
+    __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     KNOWN_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_WRITTEN_MS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SEGMENTS_FIELD_NUMBER: _ClassVar[int]
     partition: int
     start_offset: int
     end_offset: int
     known_end_offset: int
     last_written_ms: int
-    def __init__(self, partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_end_offset: _Optional[int] = ..., last_written_ms: _Optional[int] = ...) -> None: ...
+    missing_segments: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_end_offset: _Optional[int] = ..., last_written_ms: _Optional[int] = ..., missing_segments: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class RestoredGroup(_message.Message):
     __slots__ = ("group_id", "partitions_ahead", "error")
