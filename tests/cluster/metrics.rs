@@ -2,7 +2,7 @@
 
 mod exposition;
 
-use crate::harness::{Cluster, RunningCommand, Setup, await_group, eventually};
+use crate::harness::{Cluster, RunningCommand, Setup, Store, await_group, eventually};
 use exposition::{Family, parse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -24,6 +24,7 @@ type Listed = (String, BTreeSet<String>);
 
 #[test]
 fn metrics_match_the_docs() {
+    let store = Store::folder();
     let cluster = Cluster::start_with(Setup {
         controllers: 1,
         brokers: 2,
@@ -40,9 +41,10 @@ fn metrics_match_the_docs() {
         ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         metrics: true,
+        variables: store.variables(),
         ..Setup::default()
     });
-    cluster.create_topic("events", 2, &[]);
+    cluster.create_topic("events", 2, &["remote.storage.enable=true"]);
     cluster.cli(&["produce", "events"]).input("one\ntwo\nthree\n").run().ok();
     let consume =
         ["consume", "events", "--group", "readers", "--auto-offset-reset", "earliest", "--max-records", "3"];
