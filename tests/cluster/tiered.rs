@@ -8,7 +8,7 @@ mod replicas;
 mod restore;
 mod settings;
 
-use crate::harness::{Api, Cluster, Setup, Store, eventually};
+use crate::harness::{Api, Cluster, Setup, Store, eventually, segments};
 use serde_json::Value;
 use std::ops::Range;
 use thalweg_proto::v1::{self, OffsetSpec};
@@ -115,6 +115,16 @@ fn await_empty_disk(endpoint: &str, partition: i32) {
     let of = |spec| offset(endpoint, "t", partition, spec);
     eventually("all records have left the disk", || {
         (of(OffsetSpec::Latest)? == of(OffsetSpec::EarliestLocal)?).then_some(())
+    });
+}
+
+/// Waits until no broker has records of `t` on its disk. Each broker must have a replica.
+#[track_caller]
+fn await_empty_disks(cluster: &Cluster) {
+    await_empty_disk(cluster.endpoint(1), 0);
+    let files = || cluster.broker_ids().into_iter().flat_map(|id| segments(&cluster.broker_dir(id), "t", 0));
+    eventually("the followers have deleted their records", || {
+        files().flat_map(std::fs::metadata).all(|file| file.len() == 0).then_some(())
     });
 }
 

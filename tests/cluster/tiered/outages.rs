@@ -46,7 +46,7 @@ fn brokers_start_write_and_serve_new_records_while_the_store_is_down() {
     let mut cluster = Cluster::start_with(Setup { metrics: true, ..setup(&store, 2) });
     create(&cluster, 2, &AT_ONCE);
     produce(&cluster, 0..100);
-    await_empty_disk(cluster.endpoint(1), 0);
+    await_empty_disks(&cluster);
     store.signal(Signal::STOP);
     for id in [1, 2] {
         produce(&cluster, i64::from(id) * 100..i64::from(id + 1) * 100);

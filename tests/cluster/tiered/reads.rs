@@ -92,8 +92,7 @@ fn a_follower_reads_the_store_for_its_rack() {
     (1..=2).for_each(|id| cluster.join_broker(id, &["--rack", &format!("rack-{id}")]));
     create(&cluster, 2, &AT_ONCE);
     produce(&cluster, 0..500);
-    await_empty_disk(cluster.endpoint(1), 0);
-    let_rounds_pass(1);
+    await_empty_disks(&cluster);
     let follower = 3 - cluster.describe("t")[0].leader;
     let consume = ["consume", "t", "--from-beginning", "--until-end", "--rack", &format!("rack-{follower}")];
     assert!(cluster.cli(&consume).run().ok().text() == lines(0..500));

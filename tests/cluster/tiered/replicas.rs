@@ -1,7 +1,6 @@
 //! New replicas, lost disks, and damage on a disk or in the store.
 
 use super::*;
-use crate::harness::segments;
 use std::fs;
 use std::path::Path;
 

@@ -109,6 +109,7 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     let store = Store::folder();
     let old = start(&store, 1);
     create(&old, 1, &AT_ONCE);
+    let begun = std::time::Instant::now();
     for round in 0..2 {
         produce(&old, round * 10..round * 10 + 10);
         await_empty_disk(old.endpoint(1), 0);
@@ -122,9 +123,13 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     old.await_in_sync("t");
     old.cli(&["produce", "t", "--partition", "1"]).input(lines(20..21)).run().ok();
     await_empty_disk(old.endpoint(1), 1);
-    alter(&old, "t", &["retention.ms=8000"]);
+    // The old cluster is gone before any record is that old.
+    let retention = begun.elapsed().as_secs() + 10;
+    alter(&old, "t", &[&format!("retention.ms={retention}000")]);
     eventually("the setting is saved", || {
-        String::from_utf8_lossy(&std::fs::read(&description).unwrap()).contains("8000").then_some(())
+        String::from_utf8_lossy(&std::fs::read(&description).unwrap())
+            .contains(&format!("\"{retention}000\""))
+            .then_some(())
     });
     drop(old);
 
@@ -132,7 +137,7 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     let restore = |name: &str, more: &[&str]| {
         new.cli(&["cluster", "store", "restore", "t", "--as", name]).args(more).run()
     };
-    let_rounds_pass(8);
+    let_rounds_pass(retention);
     restore("expired", &[]).refused(&["would expire at once"]);
     restore("other", &["--from-cluster", "none"]).refused(&["cluster with the id none"]);
     let good = std::fs::read(&segments[1]).unwrap();

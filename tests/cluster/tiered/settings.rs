@@ -83,6 +83,8 @@ fn retention_counts_each_record_once_and_the_start_never_goes_back() {
 
     let first = store.objects("log").remove(0);
     produce(&cluster, 5_000..10_000);
+    await_offset(&cluster, OffsetSpec::UploadedEnd, 10_000);
+    let_rounds_pass(1);
     eventually("the first object is deleted", || (!first.exists()).then_some(()));
     let start = offset_of(&cluster, OffsetSpec::Earliest);
     assert!((3_000..=4_100).contains(&start), "{start}");
