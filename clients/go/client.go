@@ -131,7 +131,7 @@ func (c *Client) Close() error {
 }
 
 // Shutdown aborts open transactions, flushes all producers, and then ends all calls. It returns the failures of the
-// flushes. The messages that are left when the context ends fail. Stop the consumers first, so that they can commit.
+// flushes. The messages that are left when the context ends fail. Stop consumers and workers first, so that they can finish.
 func (c *Client) Shutdown(ctx context.Context) error {
 	if c.isClosed.Swap(true) {
 		return nil
@@ -205,7 +205,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, method string,
 			cause.cause = ctx.Err()
 		}
 		// Administration waits only a moment for a topic that is unknown.
-		isAdministration := strings.Contains(method, "AdminService") || method == pb.GroupService_ResetOffsets_FullMethodName
+		isAdministration := strings.Contains(method, "AdminService") || strings.Contains(method, "QueueService") ||
+			method == pb.GroupService_ResetOffsets_FullMethodName
 		if isAdministration && cause.is("UNKNOWN_TOPIC") && c.clock.since(began) > newTopicTime {
 			return cause
 		}

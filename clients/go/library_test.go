@@ -144,3 +144,15 @@ func TestTheWaitForAnotherTransactionEndsWithItsContext(t *testing.T) {
 	}))
 	expectCode(t, client.Consumer(topic, []string{topic}, nil).Run(t.Context(), nil, nil), "INVALID_REQUEST")
 }
+
+func TestClosingTheClientEndsAWorkerAndItsHandler(t *testing.T) {
+	client, topic := withTopic(t)
+	_, err := client.Producer(topic, nil).Send(t.Context(), Message{})
+	must(t, err)
+	err = client.Worker(topic, []string{topic}, nil).Run(t.Context(), func(ctx context.Context, _ *Job) error {
+		closed := client.Close()
+		<-ctx.Done()
+		return closed
+	})
+	expectCode(t, err, "CLOSED")
+}

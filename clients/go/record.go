@@ -94,10 +94,13 @@ func (m *Message) toProto(ctx context.Context) *pb.Record {
 }
 
 func decode(data *pb.PartitionData) []Record {
-	encoded := data.GetRecords().GetRecords()
+	return decodeRecords(data.Topic, data.Partition, data.GetRecords().GetRecords())
+}
+
+func decodeRecords(topic string, partition int32, encoded []*pb.Record) []Record {
 	records := make([]Record, len(encoded))
 	for at, one := range encoded {
-		records[at] = Record{data.Topic, data.Partition, one.Offset, time.UnixMilli(one.GetTimestampMs()), one.Key, one.Value, nil}
+		records[at] = Record{topic, partition, one.Offset, time.UnixMilli(one.GetTimestampMs()), one.Key, one.Value, nil}
 		for _, header := range one.Headers {
 			records[at].Headers = append(records[at].Headers, Header{header.Key, header.Value})
 		}

@@ -37,6 +37,7 @@ def named_errors(trial: Trial) -> None:
         expect(refusal(job, missing, variables), ("UNKNOWN_TOPIC", True, True), f"{job} with an unknown topic")
     expect(refusal("produce", trial.name, variables), ("PERMISSION_DENIED", False, True), "produce without the right")
     expect(refusal("consume", "secret", variables), ("PERMISSION_DENIED", False, True), "consume without the right")
+    expect(refusal("work", "secret", variables), ("PERMISSION_DENIED", False, True), "work without the right")
     expect(refusal("consume", trial.name, {})[:2], ("UNAUTHENTICATED", False), "consume without a token")
     member = trial.start("consume", variables=variables, topic=missing)
     member.wait_until("it names the missing topic", lambda: missing in member.log())

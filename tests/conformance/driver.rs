@@ -1,11 +1,12 @@
 //! The driver of the conformance suite for the Rust SDK. `docs/guides/clients.md` describes the jobs and the
-//! events. The SDK has no handlers, so this program retries failed records itself, as an application does.
+//! events. The SDK's consumer has no handlers, so this program retries its failed records itself.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use serde_json::{Value, json};
+use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,9 +15,9 @@ use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
 use thalweg_client::trace::opentelemetry::{Context, global};
 use thalweg_client::{
     Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
-    DeliveryError, ErrorCode, Header, Isolation, NewTopic, Offset, OffsetReset, PartitionId, ProducerConfig,
-    ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token,
-    TransactionError, TransactionalProducer, trace,
+    DeliveryError, ErrorCode, Header, Isolation, Job, JobError, NewTopic, Offset, OffsetReset, PartitionId,
+    ProducerConfig, ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token,
+    TransactionError, TransactionalProducer, WorkerConfig, proto, trace,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
@@ -75,6 +76,8 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         "produce" => driver.produce().with_context(context).await,
         "consume" => driver.consume().await,
         "transform" => driver.transform().await,
+        "work" => driver.work().await,
+        "queue_administration" => driver.queue_administration().await,
         "transactions" => driver.transactions().await,
         "read" => driver.read().await,
         "topics" => driver.topics().await,
@@ -130,6 +133,33 @@ async fn handle(record: &ConsumerRecord) -> bool {
     }
     emit("finished", fields);
     true
+}
+
+async fn handle_job(job: Job) -> Result<(), JobError> {
+    let record = &job.record;
+    let position = (job.partition, Offset(record.offset), Timestamp(record.timestamp_ms.unwrap_or_default()));
+    let headers =
+        record.headers.iter().map(|one| Header { key: one.key.as_bytes(), value: one.value.as_deref() });
+    let mut fields = describe(position, (record.key.as_deref(), record.value.as_deref()), headers);
+    fields["delivery_count"] = job.delivery_count.into();
+    fields["is_last_delivery"] = job.is_last_delivery.into();
+    emit("began", fields.clone());
+    let text = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
+    let millis = |ms: &str| Duration::from_millis(ms.parse().expect("milliseconds"));
+    match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        ["fail", ..] => return Err(JobError::failed("on purpose")),
+        ["reject", ..] => return Err(JobError::reject("on purpose")),
+        ["retry", ms, ..] if job.delivery_count == 1 => return Err(JobError::retry_after(millis(ms))),
+        ["sleep", ms, ..] => tokio::time::sleep(millis(ms)).await,
+        ["hold", path, ..] => {
+            while !Path::new(path).exists() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        _ => {}
+    }
+    emit("finished", fields);
+    Ok(())
 }
 
 /// Registers for SIGTERM at once.
@@ -293,6 +323,35 @@ impl Driver {
         }
         transaction.send_offsets(consumer).await?;
         transaction.commit().await
+    }
+
+    async fn work(&self) -> Result<(), Failure> {
+        let mut config = WorkerConfig::new(self.text("group"), [self.text("topic")]);
+        config.concurrency =
+            self.job["concurrency"].as_u64().map_or(config.concurrency, |count| count as usize);
+        config.lock = self.time("lock_ms");
+        let signal = terminated();
+        let stop = async move {
+            signal.await;
+            emit("stopping", json!({}));
+        };
+        let worker = self.client.worker(config);
+        Ok(worker.run_until(stop, handle_job).await?)
+    }
+
+    async fn queue_administration(&self) -> Result<(), Failure> {
+        let (group, admin) = (self.text("group"), self.client.admin());
+        let (limit, pause) = ("share.delivery.count.limit", "share.retry.backoff.ms");
+        admin.configure_queue(group, [(limit, "7")], &[pause.to_owned()]).await?;
+        let queue = admin.describe_queue(group).await?;
+        let mut settings = json!({});
+        for one in queue.settings.iter().filter(|one| one.name == limit || one.name == pause) {
+            settings[one.name.as_str()] = one.value.as_str().into();
+        }
+        let all = proto::RetryDeadRecordsRequest { group_id: group.to_owned(), ..Default::default() };
+        let retried = admin.retry_dead_records(&all).await?;
+        emit("queue", json!({"settings": settings, "dead": queue.partitions[0].dead, "retried": retried}));
+        Ok(())
     }
 
     async fn transactions(&self) -> Result<(), Failure> {

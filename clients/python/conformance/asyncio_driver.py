@@ -89,6 +89,30 @@ async def transform(client):
     )
 
 
+async def handle_job(queued):
+    emit_record("began", queued)
+    while events.is_held(queued):
+        await asyncio.sleep(0.02)
+    await asyncio.sleep(events.seconds_of_job(queued))
+    emit_record("finished", queued)
+
+
+async def work(client):
+    worker = client.worker(job["group"], topic, **options("lock"))
+
+    def stop():
+        worker.stop()
+        emit("stopping")
+
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop)
+    await worker.run(handle_job, **options("concurrency"))
+
+
+async def queue_administration(client):
+    await client.configure_queue(job["group"], events.QUEUE_SETTINGS)
+    events.emit_queue(await client.describe_queue(job["group"]), await client.retry_dead_records(job["group"]))
+
+
 async def transactions(client):
     producer = client.transactional_producer(job["group"])
     with suppress(KeyError):

@@ -39,6 +39,8 @@ def emit_record(event, record):
         value=encode(record.value),
         headers=[[name, encode(value)] for name, value in record.headers],
         trace_id=f"{trace.get_current_span().get_span_context().trace_id:032x}",
+        delivery_count=getattr(record, "delivery_count", None),
+        is_last_delivery=getattr(record, "is_last_delivery", None),
     )
 
 
@@ -82,6 +84,25 @@ def seconds_of_work(record, consumer):
     if words[:1] == [b"fail"]:
         raise ValueError("on purpose")
     return int(words[1]) / 1000 if words[:1] == [b"sleep"] else 0
+
+
+def seconds_of_job(queued):
+    words = queued.text().split()
+    if words[:1] == ["reject"]:
+        raise thalweg.Reject("on purpose")
+    if words[:1] == ["retry"] and queued.delivery_count == 1:
+        raise thalweg.Retry(int(words[1]) / 1000)
+    return seconds_of_work(queued, None)
+
+
+def is_held(queued):
+    words = queued.text().split()
+    return words[:1] == ["hold"] and not os.path.exists(words[1])
+
+
+def emit_queue(queue, retried):
+    settings = {name: queue.settings[name] for name in ("share.delivery.count.limit", "share.retry.backoff.ms")}
+    emit("queue", settings=settings, dead=sum(one.dead for one in queue.partitions), retried=retried)
 
 
 def options(*names):
@@ -160,6 +181,7 @@ def read_options():
     return {"start": "earliest" if start is None else start, "until_end": True}
 
 
+QUEUE_SETTINGS = {"share.delivery.count.limit": "7", "share.retry.backoff.ms": None}
 RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(1, timezone.utc)]
 
 

@@ -2,6 +2,7 @@
 
 import signal
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -87,6 +88,31 @@ def transform(client):
         handle(record)
 
     join(client).transform(client.transactional_producer(job["transactional_id"], **options("delivery_timeout")), copy)
+
+
+def handle_job(queued):
+    emit_record("began", queued)
+    while events.is_held(queued):
+        time.sleep(0.02)
+    time.sleep(events.seconds_of_job(queued))
+    emit_record("finished", queued)
+
+
+def work(client):
+    worker = client.worker(job["group"], topic, **options("lock"))
+
+    def stop(*_):
+        worker.stop()
+        emit("stopping")
+
+    # The main thread may be printing when the signal comes.
+    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=stop).start())
+    worker.run(handle_job, **options("concurrency"))
+
+
+def queue_administration(client):
+    client.configure_queue(job["group"], events.QUEUE_SETTINGS)
+    events.emit_queue(client.describe_queue(job["group"]), client.retry_dead_records(job["group"]))
 
 
 def transactions(client):

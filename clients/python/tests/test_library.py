@@ -139,6 +139,43 @@ else:
         await asyncio.to_thread(subprocess.run, [sys.executable, "-c", code], check=True)
         self.assertEqual(self.read_to_marker(self.topic), ["child"])
 
+    def assert_given_back(self):
+        worker, counts = self.client.worker(self.topic, self.topic), []
+        worker.run(lambda job: (counts.append(job.delivery_count), worker.stop()))
+        self.assertEqual(counts, [1])
+
+    async def test_a_worker_gives_back_a_job_that_cannot_have_run(self):
+        self.write()
+        with self.assertRaisesRegex(TypeError, "thalweg.aio"):
+            self.client.worker(self.topic, self.topic).run(lambda _: asyncio.sleep(0))
+        self.assert_given_back()
+
+    async def test_a_cancelled_worker_gives_back_its_jobs(self):
+        self.write()
+        began = asyncio.Event()
+        async with self.aio.worker(self.topic, self.topic) as worker:
+            running = asyncio.create_task(worker.run(lambda _: began.set() or asyncio.sleep(3600)))
+            await began.wait()
+            running.cancel()
+            await asyncio.wait([running])
+        self.assert_given_back()
+
+    async def test_ctrl_c_lets_a_worker_finish_its_job(self):
+        self.write()
+        program = f"""
+import signal, thalweg
+def handle(job):
+    signal.raise_signal(signal.SIGINT)
+    print("finished")
+signal.signal(signal.SIGINT, signal.default_int_handler)
+thalweg.Client().worker("{self.topic}", "{self.topic}").run(handle)
+"""
+        ended = await asyncio.to_thread(subprocess.run, [sys.executable, "-c", program], capture_output=True, text=True)
+        self.assertEqual(ended.stdout, "finished\n")
+        self.assertIn("KeyboardInterrupt", ended.stderr)
+        [partition] = self.client.describe_queue(self.topic).partitions
+        self.assertEqual((partition.waiting, partition.locked, partition.retrying), (0, 0, 0))
+
     async def test_mistakes_are_named(self):
         consumer = self.client.consumer(self.topic, group=self.topic)
         self.assertRaisesRegex(TypeError, "linger_ms", self.client.producer, self.topic, linger_ms=1)

@@ -1,10 +1,11 @@
 // The driver of the conformance suite.
 
+import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 import { context, SpanKind, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { Client, PermanentError } from "thalweg";
+import { Client, PermanentError, Reject, Retry } from "thalweg";
 import { makeRecord, startDev } from "thalweg/testing";
 import { AdminService } from "thalweg/v1/admin";
 
@@ -18,7 +19,7 @@ const encode = (data) => data?.subarray(0, 1000).toString("base64") ?? null;
 const emit = (event, fields) => console.log(JSON.stringify({ event, time_ms: Date.now(), ...fields }));
 const describe = ({ code, retriable, message }) => ({ code, retriable, message });
 
-function emitRecord(event, { partition, offset, timestampMs, key, value, headers }) {
+function emitRecord(event, { partition, offset, timestampMs, key, value, headers, ...more }) {
   emit(event, {
     partition,
     offset,
@@ -27,6 +28,8 @@ function emitRecord(event, { partition, offset, timestampMs, key, value, headers
     value: encode(value),
     headers: headers.map(([name, data]) => [name, encode(data)]),
     trace_id: trace.getSpanContext(context.active())?.traceId,
+    delivery_count: more.deliveryCount,
+    is_last_delivery: more.isLastDelivery,
   });
 }
 
@@ -41,6 +44,18 @@ async function handle(record) {
   }
   if (word === "sleep") await setTimeout(Number(ms));
   emitRecord("finished", record);
+}
+
+async function handleJob(queued) {
+  emitRecord("began", queued);
+  const [word, argument] = queued.text().split(" ", 2);
+  queued.signal.addEventListener("abort", () => emit("lost", describe(queued.signal.reason)));
+  if (word === "fail") throw new Error("on purpose");
+  if (word === "reject") throw new Reject("on purpose");
+  if (word === "retry" && queued.deliveryCount === 1) throw new Retry(Number(argument));
+  if (word === "sleep") await setTimeout(Number(argument));
+  while (word === "hold" && !existsSync(argument)) await setTimeout(20);
+  emitRecord("finished", queued);
 }
 
 async function insert(records) {
@@ -142,6 +157,26 @@ const jobs = {
     return join().transform(producer, async (record, transaction) => {
       await transaction.enqueue(job.to, { value: record.value, partition: record.partition });
       await handle(record);
+    });
+  },
+
+  work() {
+    const worker = client.worker(group, topic, { lockMs: job.lock_ms });
+    process.once("SIGTERM", () => {
+      worker.stop();
+      emit("stopping");
+    });
+    return worker.run(handleJob, { concurrency: job.concurrency });
+  },
+
+  async queue_administration() {
+    const [limit, pause] = ["share.delivery.count.limit", "share.retry.backoff.ms"];
+    await client.configureQueue(group, { [limit]: "7", [pause]: null });
+    const { settings, partitions } = await client.describeQueue(group);
+    emit("queue", {
+      settings: { [limit]: settings[limit], [pause]: settings[pause] },
+      dead: partitions[0].dead,
+      retried: await client.retryDeadRecords(group),
     });
   },
 

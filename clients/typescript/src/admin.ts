@@ -7,6 +7,7 @@ import { AdminService, type DescribeTopicResult, type Topic as WireTopic } from 
 import { ClusterService } from "./gen/thalweg/v1/cluster_pb.js";
 import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { GroupService } from "./gen/thalweg/v1/group_pb.js";
+import { QueueService } from "./gen/thalweg/v1/queue_pb.js";
 import { parse, toNumber } from "./options.js";
 import type { TopicPartition } from "./record.js";
 import { now, sleep } from "./waiting.js";
@@ -50,6 +51,28 @@ export interface PartitionLag extends TopicPartition {
   committed: number | null;
   end: number | null;
   lag: number | null;
+}
+
+/** The records of a queue in one partition, counted by their state. */
+export interface QueuePartition extends TopicPartition {
+  waiting: number;
+  locked: number;
+  retrying: number;
+  dead: number;
+  /** The age of the first record that is neither accepted nor dead. */
+  oldestAgeMs: number | null;
+  /** The reason why records are not delivered, or not copied to the dead-letter topic. */
+  problem: string | null;
+}
+
+/** The description of a queue. */
+export interface Queue {
+  group: string;
+  /** The number of connected workers. */
+  workers: number;
+  partitions: QueuePartition[];
+  /** All settings, also those that have their defaults. */
+  settings: Record<string, string>;
 }
 
 /** A place in each partition: one of its ends, an offset or a time. */
@@ -154,12 +177,15 @@ export async function configureTopic(
   topic: string,
   configs: Record<string, string | null>,
 ): Promise<void> {
-  const entries = Object.entries(configs);
-  await call(connection, AdminService.method.alterConfigs, {
-    topic,
+  await call(connection, AdminService.method.alterConfigs, { topic, ...changes(configs) });
+}
+
+function changes(settings: Record<string, string | null>): { set: Record<string, string>; unset: string[] } {
+  const entries = Object.entries(settings);
+  return {
     set: Object.fromEntries(entries.flatMap(([key, value]) => (value === null ? [] : [[key, String(value)]]))),
     unset: entries.flatMap(([key, value]) => (value === null ? [key] : [])),
-  });
+  };
 }
 
 /** Describes the partitions of a group. */
@@ -196,6 +222,37 @@ export async function resetGroup(
     to: typeof target === "number" ? { case: "offset", value: BigInt(target) } : { case: "position", value: position },
   });
   for (const { error } of results) if (error) throw fromField(error);
+}
+
+/** Changes settings of a queue. */
+export async function configureQueue(
+  connection: Connection,
+  groupId: string,
+  settings: Record<string, string | null>,
+): Promise<void> {
+  await call(connection, QueueService.method.configureQueue, { groupId, ...changes(settings) });
+}
+
+/** Describes a queue. */
+export async function describeQueue(connection: Connection, group: string): Promise<Queue> {
+  const queue = await call(connection, QueueService.method.describeQueue, { groupId: group });
+  const partitions = queue.partitions.map((one) => ({
+    topic: one.topic,
+    partition: one.partition,
+    waiting: Number(one.waiting),
+    locked: Number(one.locked),
+    retrying: Number(one.retrying),
+    dead: Number(one.dead),
+    oldestAgeMs: one.oldestAgeMs === undefined ? null : Number(one.oldestAgeMs),
+    problem: one.problem || null,
+  }));
+  const settings = Object.fromEntries(queue.settings.map(({ name, value }) => [name, value]));
+  return { group, workers: queue.workers.length, partitions, settings };
+}
+
+/** Sends the dead records of a queue back. */
+export async function retryDeadRecords(connection: Connection, groupId: string, topic?: string): Promise<number> {
+  return Number((await call(connection, QueueService.method.retryDeadRecords, { groupId, topic })).records);
 }
 
 /** Returns what the broker knows about a topic. It needs no right to administer, and no controller. */

@@ -11,11 +11,12 @@ import { type Stub, stub } from "./stubs.js";
 import { type ConsumerOptions, Subscription } from "./subscription.js";
 import { TransactionalProducer, type TransactionOptions } from "./transaction.js";
 import { now, parseWait, type WaitOptions } from "./waiting.js";
+import { Worker, type WorkerOptions } from "./worker.js";
 
 /** A connection to a cluster. It connects at its first call. */
 export class Client {
   readonly #connection: Connection;
-  readonly #consumers = new Set<Consumer>();
+  readonly #consumers = new Set<Consumer | Worker>();
 
   /**
    * @param addresses One or more brokers or proxies as HOST:PORT, in a list or separated by commas. The default is
@@ -41,6 +42,13 @@ export class Client {
     const consumer = new Consumer(this.#connection, subscription, () => this.#consumers.delete(consumer));
     this.#consumers.add(consumer);
     return consumer;
+  }
+
+  /** Returns a worker of the queue `group`. The workers share the single records of the topics. */
+  worker(group: string, topics: string | readonly string[], options: WorkerOptions = {}): Worker {
+    const worker: Worker = new Worker(this.#connection, group, topics, options, () => this.#consumers.delete(worker));
+    this.#consumers.add(worker);
+    return worker;
   }
 
   /** Reads a topic without a group, and commits nothing. Each partition's records come in order. */
@@ -98,19 +106,34 @@ export class Client {
     return admin.resetGroup(this.#connection, group, topic, to, parse(options, { partitions: "any" }).partitions);
   }
 
+  /** Changes these settings of a queue, and creates the queue if necessary. `null` brings a default back. */
+  configureQueue(group: string, settings: Record<string, string | null>): Promise<void> {
+    return admin.configureQueue(this.#connection, group, settings);
+  }
+
+  /** Returns the settings of a queue, and counts its workers and records. */
+  describeQueue(group: string): Promise<admin.Queue> {
+    return admin.describeQueue(this.#connection, group);
+  }
+
+  /** Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics. */
+  retryDeadRecords(group: string, topic?: string): Promise<number> {
+    return admin.retryDeadRecords(this.#connection, group, topic);
+  }
+
   /** Returns the calls of a service, such as `AdminService` of `thalweg/v1/admin`, with this client's credentials. */
   stub<Service extends DescService>(service: Service): Stub<Service> {
     return stub(this.#connection, service);
   }
 
   /**
-   * Closes the consumers, then the producers, then the connections. Throws the first failure of their `close`. It aborts
-   * open transactions. If the options end the wait, the messages that are left fail.
+   * Closes the consumers and workers, then the producers, then the connections. Throws the first failure of their
+   * `close`. It aborts open transactions. If the options end the wait, the messages that are left fail.
    */
   async close(options: WaitOptions = {}): Promise<void> {
     const { timeoutMs, signal } = parseWait(options);
     const deadline = now() + timeoutMs;
-    const closeAll = (parts: Connection["busy"] | Set<Consumer>) =>
+    const closeAll = (parts: Connection["busy"] | Set<Consumer | Worker>) =>
       Promise.allSettled([...parts].map((part) => part.close({ timeoutMs: deadline - now(), signal })));
     const results = await closeAll(this.#consumers);
     this.#connection.isClosing = true;

@@ -1,6 +1,5 @@
-import { types } from "node:util";
 import type { Connection } from "./connection.js";
-import { checkFinished, hasCode, isRetriable, ThalwegError } from "./error.js";
+import { checkFinished, checkHandler, hasCode, isRetriable, ThalwegError } from "./error.js";
 import type { Job } from "./member.js";
 import { toNumber } from "./options.js";
 import type { ConsumerRecord } from "./record.js";
@@ -185,11 +184,4 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true, cause: this.#connection.lastFailure });
     return within(subscription.ended().finally(this.#onEnd), options, timedOut);
   }
-}
-
-/** Refuses what cannot run. It would count as a failure of each record, or as a success. */
-function checkHandler(handler: unknown): void {
-  if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${typeof handler}`);
-  if (types.isGeneratorFunction(handler))
-    throw new TypeError("the handler has `yield`, so calling it runs none of its code");
 }

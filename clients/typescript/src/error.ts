@@ -1,6 +1,7 @@
 import { types } from "node:util";
 import { type ServiceError, status } from "@grpc/grpc-js";
 import { ErrorCode, type Error as ErrorField } from "./gen/thalweg/v1/common_pb.js";
+import { toNumber } from "./options.js";
 
 /** A failure that a server reported, or one of the client. */
 export class ThalwegError extends Error {
@@ -28,6 +29,25 @@ export class PermanentError extends Error {
   override readonly name: string = "PermanentError";
   /** @internal A program can have two copies of this class: one from `import`, and one from `require`. */
   readonly isPermanentForThalweg = true;
+}
+
+/** Throw it in the handler of a queue to make the record dead at once. The argument is the reason. */
+export class Reject extends PermanentError {
+  override readonly name: string = "Reject";
+}
+
+/** Throw it in the handler of a queue to choose the pause before the next delivery. This delivery counts. */
+export class Retry extends Error {
+  override readonly name: string = "Retry";
+  /** The pause, up to a day. */
+  readonly delayMs: number;
+  /** @internal See `isPermanentForThalweg`. */
+  readonly isRetryForThalweg = true;
+
+  constructor(delayMs: number, reason = "the handler has asked for a retry") {
+    super(reason);
+    this.delayMs = toNumber("delayMs", delayMs);
+  }
 }
 
 /** Returns an equal error that the caller may change. */
@@ -78,5 +98,12 @@ export function fromField(error: ErrorField): ThalwegError {
 /** Refuses the result of a function with `yield`, none of whose code has run. Its record would be committed. */
 export function checkFinished(result: unknown): void {
   if (types.isGeneratorObject(result))
+    throw new TypeError("the handler has `yield`, so calling it runs none of its code");
+}
+
+/** Refuses what cannot run. It would count as a failure of each record, or as a success. */
+export function checkHandler(handler: unknown): void {
+  if (typeof handler !== "function") throw new TypeError(`the handler must be a function, not ${typeof handler}`);
+  if (types.isGeneratorFunction(handler))
     throw new TypeError("the handler has `yield`, so calling it runs none of its code");
 }

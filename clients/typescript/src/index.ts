@@ -4,19 +4,20 @@
  * @module thalweg
  */
 
-export type { Partition, PartitionLag, Start, Topic, TopicOptions } from "./admin.js";
+export type { Partition, PartitionLag, Queue, QueuePartition, Start, Topic, TopicOptions } from "./admin.js";
 export { Client } from "./client.js";
 export type { ClientOptions, Logger } from "./connection.js";
 export type { Consumer } from "./consumer.js";
-export { PermanentError, ThalwegError } from "./error.js";
+export { PermanentError, Reject, Retry, ThalwegError } from "./error.js";
 export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
 export type { DeliveryCallback, Producer } from "./producer.js";
 export type { ReadOptions } from "./reader.js";
-export type { ConsumerRecord, Data, Header, Message, Position, TopicPartition } from "./record.js";
+export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";
 export type { ProducerOptions } from "./sender.js";
 export type { Requests, Stub, StubMethod } from "./stubs.js";
 export type { ConsumerOptions, Health } from "./subscription.js";
 export type { Transaction, TransactionalProducer, TransactionOptions } from "./transaction.js";
 export type { WaitOptions } from "./waiting.js";
+export type { Worker, WorkerOptions, WorkOptions } from "./worker.js";

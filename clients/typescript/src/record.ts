@@ -2,6 +2,7 @@ import { types } from "node:util";
 import { type Context, context, createTraceState, isSpanContextValid, type Span, trace } from "@opentelemetry/api";
 import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import type { PartitionData } from "./gen/thalweg/v1/consumer_pb.js";
+import type { Delivery } from "./gen/thalweg/v1/queue_pb.js";
 import { checkNames } from "./options.js";
 
 /** A key or a value to write. Text is encoded as UTF-8. `null` differs from an empty value. */
@@ -80,6 +81,24 @@ export class ConsumerRecord {
     const traceState = createTraceState(this.header("tracestate")?.toString());
     const span = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
     return trace.setSpanContext(base, span);
+  }
+}
+
+/** A record of a queue, which is locked for this worker. */
+export class Job extends ConsumerRecord {
+  /** How often the record has been delivered, this time included. */
+  readonly deliveryCount: number;
+  /** Whether the record is dead if this delivery fails. */
+  readonly isLastDelivery: boolean;
+  /** Is aborted if the lock is lost or the worker fails. Its reason is a `ThalwegError`, such as LOCK_LOST. */
+  readonly signal: AbortSignal;
+
+  /** @internal */
+  constructor(delivery: Delivery, record: WireRecord, signal: AbortSignal) {
+    super(delivery.topic, delivery.partition, record);
+    this.deliveryCount = delivery.deliveryCount;
+    this.isLastDelivery = delivery.isLastDelivery;
+    this.signal = signal;
   }
 }
 

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import dns from "node:dns";
 import { after, beforeEach, test } from "node:test";
 import { promisify } from "node:util";
-import { Client } from "thalweg";
+import { Client, Retry } from "thalweg";
 import { ConsumerService } from "thalweg/v1/consumer";
 import { GroupService } from "thalweg/v1/group";
 
@@ -144,4 +144,21 @@ test("a transaction whose signal is aborted before its commit does not count", a
   await assert.rejects(producer.transaction(fill, { signal: controller.signal }), { maybeWritten: false });
   await producer.transaction((transaction) => transaction.enqueue(topic, { value: "committed" }));
   assert.equal((await client.read(topic).next()).value.text(), "committed");
+});
+
+test("a worker survives whatever its handler throws, and the client's close waits for it", async () => {
+  const thrown = [undefined, Object.create(null), "\ud800".repeat(1e6), new Retry(Number.POSITIVE_INFINITY)];
+  await client.configureQueue(topic, { "share.retry.backoff.ms": "1h" });
+  for (const index of thrown.keys()) await client.producer(topic).send({ value: String(index) });
+  const own = new Client(undefined, { logger: { warn() {} } });
+  let count = 0;
+  await new Promise((resolve, reject) => {
+    const handle = (job) => {
+      if (++count === thrown.length) resolve();
+      throw thrown[job.json()];
+    };
+    own.worker(topic, topic).run(handle).catch(reject);
+  });
+  await own.close();
+  assert.equal((await client.describeQueue(topic)).partitions[0].retrying, thrown.length);
 });

@@ -47,6 +47,7 @@ var (
 		HangsAfter                       string `json:"hangs_after"`
 		RetryPauseMs                     int64  `json:"retry_pause_ms"`
 		SeekTo                           *int64 `json:"seek_to"`
+		LockMs                           int64  `json:"lock_ms"`
 	}
 	client       *thalweg.Client
 	member       *thalweg.Consumer
@@ -71,15 +72,15 @@ func describe(err error) fields {
 	return fields{"code": failure.Code, "retriable": failure.Retriable, "message": fmt.Sprint(err)}
 }
 
-func emitRecord(ctx context.Context, event string, r *thalweg.Record) {
+func emitRecord(ctx context.Context, event string, r *thalweg.Record, more ...fields) {
 	headers := [][2]any{}
 	for _, header := range r.Headers {
 		headers = append(headers, [2]any{header.Key, header.Value})
 	}
-	emit(event, fields{
+	emit(event, append(more, fields{
 		"partition": r.Partition, "offset": r.Offset, "timestamp_ms": r.Timestamp.UnixMilli(), "headers": headers,
 		"key": r.Key, "value": r.Value[:min(len(r.Value), 1000)], "trace_id": trace.SpanContextFromContext(ctx).TraceID(),
-	})
+	})...)
 }
 
 func readMessage(input *json.Decoder) (thalweg.Message, error) {
@@ -295,7 +296,7 @@ func run() (err error) {
 	return map[string]func(context.Context) error{
 		"produce": produce, "consume": consume, "transform": transform, "transactions": transactions, "read": read,
 		"topics": topics, "write_many": writeMany, "read_many": readMany, "limits": limits, "closed_transaction": closedTransaction,
-		"administration": administration, "testing": useTestHelpers,
+		"administration": administration, "testing": useTestHelpers, "work": work, "queue_administration": queueAdministration,
 	}[job.Job](ctx)
 }
 

@@ -1,16 +1,17 @@
 """The Python client of Thalweg. Begin with `Client`. `thalweg.aio` has the same API for asyncio."""
 
-from ._admin import Partition, PartitionLag, Topic
+from ._admin import Partition, PartitionLag, Queue, QueuePartition, Topic
 from ._client import Client
 from ._consumer import Consumer
 from ._delivery import Delivery
-from ._errors import Error, PermanentError
+from ._errors import Error, PermanentError, Reject, Retry
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
 from ._partitioner import partition_for_key
 from ._producer import Producer
-from ._records import Position, Record, TopicPartition
+from ._records import Job, Position, Record, TopicPartition
 from ._subscription import Health
 from ._transaction import Transaction, TransactionalProducer
+from ._worker import Worker
 
 __all__ = [
     "Client",
@@ -20,18 +21,24 @@ __all__ = [
     "Delivery",
     "Error",
     "Health",
+    "Job",
     "Partition",
     "PartitionLag",
     "PermanentError",
     "Position",
     "Producer",
     "ProducerOptions",
+    "Queue",
+    "QueuePartition",
     "ReadOptions",
     "Record",
+    "Reject",
+    "Retry",
     "RunOptions",
     "Topic",
     "TopicPartition",
     "Transaction",
     "TransactionalProducer",
+    "Worker",
     "partition_for_key",
 ]

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from typing_extensions import Self, Unpack
 
 from . import _admin
-from ._admin import PartitionLag, ResetTarget, Topic
+from ._admin import PartitionLag, Queue, ResetTarget, Topic
 from ._connection import Connection
 from ._consumer import Consumer
 from ._errors import Error, log
@@ -23,6 +23,8 @@ from ._stubs import StubChannel
 from ._subscription import Subscription
 from ._transaction import TransactionalProducer
 from ._waiting import deadline_in, now
+from ._work_stream import WorkStream
+from ._worker import Worker
 
 Stub = TypeVar("Stub")
 Item = TypeVar("Item")
@@ -41,7 +43,7 @@ class Client:
         # The threads of a sender keep it alive while it has records.
         self._senders: weakref.WeakSet[Sender] = weakref.WeakSet()
         self._transactional: weakref.WeakSet[TransactionalProducer] = weakref.WeakSet()
-        self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
+        self._consumers: weakref.WeakSet[Consumer | Worker] = weakref.WeakSet()
         _clients.add(self)
 
     def producer(self, topic: str, **options: Unpack[ProducerOptions]) -> Producer:
@@ -67,6 +69,16 @@ class Client:
         consumer = Consumer(self._connection, Subscription(self._connection, topics, group, options))
         self._consumers.add(consumer)
         return consumer
+
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: float | None = None) -> Worker:
+        """Returns a worker of the queue `group`. The workers share the single records of the topics.
+
+        `lock` is the duration of a lock in seconds. The records of a worker that has vanished are delivered again after
+        that time. Default: the queue's setting.
+        """
+        worker = Worker(WorkStream(self._connection, group, topics, lock))
+        self._consumers.add(worker)
+        return worker
 
     def read(self, topic: str, **options: Unpack[ReadOptions]) -> Iterator[Record]:
         """Reads a topic without a group, and commits nothing. Each partition's records come in order."""
@@ -117,6 +129,18 @@ class Client:
         """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
         _admin.reset_group(self._connection, group, topic, to, partitions)
 
+    def configure_queue(self, group: str, settings: Mapping[str, str | None]) -> None:
+        """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
+        _admin.configure_queue(self._connection, group, settings)
+
+    def describe_queue(self, group: str) -> Queue:
+        """Returns the settings of a queue, and counts its workers and records."""
+        return _admin.describe_queue(self._connection, group)
+
+    def retry_dead_records(self, group: str, topic: str | None = None) -> int:
+        """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
+        return _admin.retry_dead_records(self._connection, group, topic)
+
     def stub(self, kind: Callable[[Any], Stub]) -> Stub:
         """Returns a generated stub, such as `AdminServiceStub`, that uses this client's connection and credentials.
 
@@ -125,14 +149,14 @@ class Client:
         return kind(StubChannel(self._connection))
 
     def close(self, timeout: float | None = None) -> None:
-        """Closes the consumers, then the producers, then the connections. Raises the failures of their `close`.
+        """Closes the consumers and workers, then the producers, then the connections. Raises their failures.
 
         It aborts open transactions. The records that are left after `timeout` seconds fail. A handler or a signal
         handler must call `Consumer.stop` instead.
         """
         deadline = deadline_in(timeout)
 
-        def close(part: Consumer | Producer | TransactionalProducer) -> None:
+        def close(part: Consumer | Worker | Producer | TransactionalProducer) -> None:
             part.close(None if deadline == math.inf else max(deadline - now(), 0))
 
         _clients.discard(self)

@@ -26,7 +26,7 @@ from ._errors import Error, copy, from_status, log
 from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
 from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
-from .v1 import group_pb2
+from .v1 import group_pb2, queue_pb2
 
 Response = TypeVar("Response", bound=Message)
 
@@ -209,6 +209,13 @@ class Connection:
         link = self.link()
         encode, decode = group_pb2.SubscribeRequest.SerializeToString, group_pb2.SubscribeResponse.FromString
         call = link.channel.stream_stream("/thalweg.v1.GroupService/Subscribe", encode, decode)
+        return link, call(requests, metadata=self.metadata())
+
+    def work(self, requests: Iterator[queue_pb2.WorkRequest]) -> tuple[Link, Any]:
+        """Opens a Work stream. Returns the same as `subscribe`."""
+        link = self.link()
+        encode, decode = queue_pb2.WorkRequest.SerializeToString, queue_pb2.WorkResponse.FromString
+        call = link.channel.stream_stream("/thalweg.v1.QueueService/Work", encode, decode)
         return link, call(requests, metadata=self.metadata())
 
     def close(self) -> None:

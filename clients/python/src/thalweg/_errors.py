@@ -34,6 +34,24 @@ class PermanentError(Exception):
     """Raise it in a handler if further attempts cannot succeed, for example because the record is malformed."""
 
 
+class Reject(PermanentError):
+    """Raise it in the handler of a queue to make the record dead at once. The argument is the reason."""
+
+
+class Retry(Exception):
+    """Raise it in the handler of a queue to choose the pause before the next delivery. This delivery counts."""
+
+    delay: float
+    """The pause in seconds, up to a day."""
+
+    def __init__(self, delay: float, reason: str = "the handler has asked for a retry") -> None:
+        super().__init__(delay, reason)
+        self.delay = float(delay)
+
+    def __str__(self) -> str:
+        return str(self.args[1])
+
+
 def copy(error: Error) -> Error:
     """Returns an equal error without a traceback, which would keep records in memory."""
     return Error(error.code, error.message, error.retriable, error.maybe_written)

@@ -129,10 +129,15 @@ class Run:
 def check_handlers(handler: object, subscription: Subscription) -> None:
     """Refuses what cannot run. It would count as a failure of each record, or as a success."""
     for function in (handler, *filter(None, subscription.callbacks)):
-        if not callable(function):
-            raise TypeError(f"the handler must be a function, not {type(function).__name__}")
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(_YIELDS)
+        check_handler(function)
+
+
+def check_handler(function: object) -> None:
+    """Refuses one function that cannot run."""
+    if not callable(function):
+        raise TypeError(f"the handler must be a function, not {type(function).__name__}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(_YIELDS)
 
 
 def check_finished(result: object, advice: str = "the handler is asynchronous; use thalweg.aio") -> None:

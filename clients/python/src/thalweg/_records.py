@@ -9,7 +9,7 @@ from opentelemetry import trace
 from opentelemetry.context import Context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from .v1 import common_pb2, consumer_pb2
+from .v1 import common_pb2, consumer_pb2, queue_pb2
 
 Data = bytes | str | None
 """A key or a value to write. Text is encoded as UTF-8. None is null, which differs from an empty value."""
@@ -63,6 +63,16 @@ class Record:
         return _PROPAGATOR.extract({name: value.decode("latin-1") for name, value in self.headers if value})
 
 
+@dataclass(slots=True)
+class Job(Record):
+    """A record of a queue, which is locked for this worker."""
+
+    delivery_count: int
+    """How often the record has been delivered, this time included."""
+    is_last_delivery: bool
+    """Whether the record is dead if this delivery fails."""
+
+
 def to_bytes(data: Data) -> bytes | None:
     """Encodes text, and refuses types that have no single encoding."""
     if data is None or isinstance(data, bytes):
@@ -90,7 +100,19 @@ def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2
 
 def decode(data: consumer_pb2.PartitionData) -> list[Record]:
     """Converts the records of one partition."""
-    topic, partition = data.topic, data.partition
+    return _decode(data.topic, data.partition, data.records.records)
+
+
+def decode_jobs(delivery: queue_pb2.Delivery) -> list[Job]:
+    """Converts the records of one delivery."""
+    count, is_last = delivery.delivery_count, delivery.is_last_delivery
+    return [
+        Job(one.topic, one.partition, one.offset, one.timestamp_ms, one.key, one.value, one.headers, count, is_last)
+        for one in _decode(delivery.topic, delivery.partition, delivery.records)
+    ]
+
+
+def _decode(topic: str, partition: int, records: Iterable[common_pb2.Record]) -> list[Record]:
     return [
         Record(
             topic,
@@ -101,7 +123,7 @@ def decode(data: consumer_pb2.PartitionData) -> list[Record]:
             one.value or (b"" if one.HasField("value") else None),
             tuple((h.key, h.value if h.HasField("value") else None) for h in one.headers) if one.headers else (),
         )
-        for one in data.records.records
+        for one in records
     ]
 
 

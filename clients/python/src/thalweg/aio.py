@@ -16,18 +16,20 @@ from typing import Any, ParamSpec, TypeVar
 
 from typing_extensions import Self, Unpack
 
-from . import _client, _consumer, _delivery, _producer, _sender, _transaction
-from ._admin import PartitionLag, ResetTarget, Topic
+from . import _client, _consumer, _delivery, _producer, _records, _sender, _transaction, _worker
+from ._admin import PartitionLag, Queue, ResetTarget, Topic
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
     TRANSACTION_SECONDS,
     Run,
     check_finished,
+    check_handler,
     check_handlers,
     handler_failed,
     recover,
 )
+from ._locks import Lock
 from ._member import Job
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
 from ._reader import Reader
@@ -36,7 +38,7 @@ from ._subscription import Health
 from ._tracing import traced
 from ._waiting import STEP, Line, deadline_in, now
 
-__all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer"]
+__all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer", "Worker"]
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
@@ -434,6 +436,75 @@ class Consumer:
         await self.close()
 
 
+class Worker:
+    """See `thalweg.Worker`. Cancelling its task cancels the running handlers, and gives their records back."""
+
+    def __init__(self, worker: _worker.Worker) -> None:
+        self._worker, self._stream = worker, worker._stream
+        self._tasks: dict[asyncio.Task[None], Lock] = {}
+        self._is_cancelled = False
+
+    async def run(self, handler: Callable[[_records.Job], Awaitable[object]], *, concurrency: int = 1) -> None:
+        """Awaits the handler for each job until `stop`, in up to `concurrency` tasks. See `thalweg.Worker.run`."""
+        check_handler(handler)
+        stream, changed = self._stream, asyncio.Event()
+        stream.start(concurrency)
+        stream.on_change = _in_this_loop(changed.set)
+        try:
+            while not stream.ended.is_set():
+                while lock := stream.take(block=False):
+                    task = asyncio.create_task(self._handle(handler, lock))
+                    self._tasks[task] = lock
+                    task.add_done_callback(self._forget)
+                await changed.wait()
+                changed.clear()
+        except BaseException:
+            stream.stop()
+            self._is_cancelled = True
+            for task in self._tasks:
+                task.cancel()
+            if self._tasks:
+                await asyncio.wait(list(self._tasks))
+            raise
+        stream.close()
+
+    async def _handle(self, handler: Callable[[_records.Job], Awaitable[object]], lock: Lock) -> None:
+        try:
+            with traced([lock.job], self._stream.group):
+                result = await _awaited(handler(lock.job))
+        except (Exception, asyncio.CancelledError) as cause:
+            # Unless `run` is cancelled, a CancelledError comes from something that the handler has awaited.
+            if self._is_cancelled:
+                raise
+            self._stream.finish(lock, cause)
+        else:
+            _check_awaited(result)
+            self._stream.finish(lock)
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        lock = self._tasks.pop(task)
+        failure = None if task.cancelled() else task.exception()
+        if task.cancelled() or failure:
+            self._stream.abandon(lock, None if self._is_cancelled else failure)
+
+    def stop(self) -> None:
+        """Asks the worker to finish its running jobs, and to give back the others."""
+        self._stream.stop()
+
+    async def close(self, timeout: float | None = None) -> None:
+        """Stops the worker and waits until it has left, or `timeout` seconds. A handler must use `stop`."""
+        if asyncio.current_task() in self._tasks:
+            self.stop()
+            raise RuntimeError("a handler cannot wait for its worker; call worker.stop()")
+        await _in_thread(self._worker.close, timeout)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
 class Client:
     """See `thalweg.Client`. The end of an `async with` block closes it."""
 
@@ -455,6 +526,10 @@ class Client:
     def consumer(self, topics: str | Sequence[str], *, group: str, **options: Unpack[ConsumerOptions]) -> Consumer:
         """Returns a member of the group. The members share the partitions of the topics."""
         return Consumer(self._client.consumer(topics, group=group, **options))
+
+    def worker(self, group: str, topics: str | Sequence[str], *, lock: float | None = None) -> Worker:
+        """Returns a worker of the queue `group`. See `thalweg.Client.worker`."""
+        return Worker(self._client.worker(group, topics, lock=lock))
 
     async def read(self, topic: str, **options: Unpack[ReadOptions]) -> AsyncIterator[Record]:
         """Reads a topic without a group, and commits nothing. Each partition's records come in order."""
@@ -516,12 +591,24 @@ class Client:
         """Moves a group without members to "earliest", "latest", an offset or a time. Default: all partitions."""
         await _in_thread(self._client.reset_group, group, topic, to, partitions=partitions)
 
+    async def configure_queue(self, group: str, settings: Mapping[str, str | None]) -> None:
+        """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
+        await _in_thread(self._client.configure_queue, group, settings)
+
+    async def describe_queue(self, group: str) -> Queue:
+        """Returns the settings of a queue, and counts its workers and records."""
+        return await _in_thread(self._client.describe_queue, group)
+
+    async def retry_dead_records(self, group: str, topic: str | None = None) -> int:
+        """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
+        return await _in_thread(self._client.retry_dead_records, group, topic)
+
     def stub(self, kind: Callable[[Any], Result]) -> Result:
         """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""
         return self._client.stub(kind)
 
     async def close(self, timeout: float | None = None) -> None:
-        """Closes the consumers, then the producers, then the connections. See `thalweg.Client.close`."""
+        """Closes the consumers and workers, then the producers, then the connections. See `thalweg.Client.close`."""
         await _in_thread(self._client.close, timeout)
 
     async def __aenter__(self) -> Self:

@@ -1,0 +1,201 @@
+"""Keeps a worker connected to its queue. One thread reads the stream. Another one watches the time, and ends it."""
+
+import math
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import grpc
+
+from ._connection import Connection, backoff
+from ._errors import Error, PermanentError, Reject, Retry, log
+from ._locks import Lock, Locks, place
+from ._waiting import now, wait
+from .v1 import queue_pb2
+from .v1.queue_pb2 import Settlement, WorkRequest
+
+# All times are in seconds.
+_TICK = 0.1
+# A stream that has lasted this long resets the backoff.
+_STABLE_AFTER = 3.0
+_MAX_PAUSE = 86_400.0
+# The server keeps 256 bytes of a reason.
+_REASON_LENGTH = 256
+
+
+@dataclass(eq=False)
+class _Call:
+    events: Any = None
+
+
+class WorkStream:
+    """Gives out the jobs of one worker. It can be started once."""
+
+    def __init__(self, connection: Connection, group: str, topics: str | Sequence[str], lock: float | None) -> None:
+        if lock is not None and not 1 <= lock <= 43_200:
+            raise ValueError("lock must be from 1 to 43,200 seconds")
+        self.group = group
+        self.on_change: Callable[[], object] | None = None
+        """Called, in any thread, when there is a new job or the worker has ended."""
+        self.ended = threading.Event()
+        self._connection, self._locks = connection, Locks(group)
+        self._start = queue_pb2.WorkStart(
+            group_id=group,
+            topics=[topics] if isinstance(topics, str) else topics,
+            client_id="thalweg-python",
+            lock_ms=None if lock is None else round(lock * 1000),
+        )
+        self._pid: int | None = None
+        self._mutex = threading.Lock()
+        self._has_jobs, self._has_requests = threading.Condition(self._mutex), threading.Condition(self._mutex)
+        self._call: _Call | None = None
+        self._failure: BaseException | None = None
+        self._leaving = threading.Event()
+        self._receiver = threading.Thread(target=self._receive, name="thalweg-stream", daemon=True)
+
+    def start(self, concurrency: int) -> None:
+        """Opens the stream."""
+        if not isinstance(concurrency, int) or concurrency < 1:
+            raise ValueError(f"concurrency must be a whole number from 1 on, not {concurrency!r}")
+        if self._pid:
+            raise Error("CLOSED", "a worker runs only once; create a new one")
+        self._pid, self._locks.concurrency = os.getpid(), concurrency
+        self._receiver.start()
+        threading.Thread(target=self._keep, name="thalweg-worker", daemon=True).start()
+
+    def take(self, block: bool = True) -> Lock | None:
+        """Begins the next job. Returns None after a stop, and instead of a wait without `block`."""
+        with self._mutex:
+            while not (lock := self._locks.take()) and block and not self._locks.is_stopping:
+                self._has_jobs.wait()
+            return lock
+
+    def finish(self, lock: Lock, cause: BaseException | None = None) -> None:
+        """Settles a job. `cause` is the exception of its handler."""
+        settlement = Settlement(outcome=queue_pb2.OUTCOME_ACCEPT) if cause is None else self._failed(lock, cause)
+        with self._mutex:
+            self._locks.finish(lock, settlement)
+            self._has_requests.notify_all()
+
+    def _failed(self, lock: Lock, cause: BaseException) -> Settlement:
+        reason = str(cause) if isinstance(cause, Reject | Retry) else f"{type(cause).__name__}: {cause}"
+        is_rejected = isinstance(cause, PermanentError)
+        settlement = Settlement(
+            outcome=queue_pb2.OUTCOME_REJECT if is_rejected else queue_pb2.OUTCOME_RELEASE,
+            reason=reason[:_REASON_LENGTH].encode(errors="replace").decode(),
+        )
+        job = lock.job
+        if isinstance(cause, Retry):
+            settlement.duration_ms = round(min(max(0.0, cause.delay), _MAX_PAUSE) * 1000)
+        else:
+            text, traceback = "queue %s: delivery %d of %s has failed: %s", cause if job.is_last_delivery else None
+            log.warning(text, self.group, job.delivery_count, place(job), reason, exc_info=traceback)
+        return settlement
+
+    def abandon(self, lock: Lock | None, failure: BaseException | None = None) -> None:
+        """Stops the worker, and gives back the job if it is running. `close` raises the first failure."""
+        self._locks.is_stopping, self._failure = True, self._failure or failure
+        if lock and self._pid == os.getpid():
+            with self._mutex:
+                if lock in self._locks.running:
+                    self._locks.finish(lock, Settlement(outcome=queue_pb2.OUTCOME_RETURN))
+
+    def stop(self) -> None:
+        """Begins no further job. It takes no lock, so a signal handler may call it."""
+        self._locks.is_stopping = True
+
+    def close(self, deadline: float = math.inf) -> None:
+        """Waits until running jobs are finished and settled, and the stream has ended."""
+        self.stop()
+        if self._pid == os.getpid() and not wait(self.ended.wait, deadline):
+            cause = "a job runs" if self._locks.running else f"the last failure: {self._connection.last_failure}"
+            raise Error("WAIT_TIMED_OUT", f"the worker has not left queue {self.group} yet; {cause}", True)
+        failure, self._failure = self._failure, None
+        if failure:
+            raise failure
+
+    def _receive(self) -> None:
+        failures = 0
+        while not self._leaving.is_set():
+            began = now()
+            try:
+                self._read_stream()
+            except Exception as error:  # noqa: BLE001 (`close` raises it)
+                if self._leaving.is_set():
+                    return
+                if not (isinstance(error, Error) and error.retriable):
+                    return self.abandon(None, error)
+                failures = 1 if now() - began > _STABLE_AFTER else failures + 1
+                if failures % 30 == 1:
+                    log.warning("queue %s: reconnecting: %s", self.group, error)
+            self._leaving.wait(backoff(failures))
+
+    def _read_stream(self) -> None:
+        call = self._call = _Call()
+        try:
+            link, call.events = self._connection.work(self._requests(call))
+            for event in call.events:
+                with self._mutex:
+                    self._locks.handle(event, time.monotonic())
+                    if event.HasField("started"):
+                        self._has_requests.notify_all()
+                    if count := sum(len(one.records) for one in event.delivered.deliveries):
+                        self._has_jobs.notify(count)
+                if count and self.on_change:
+                    self.on_change()
+        except grpc.RpcError as status:
+            # A call that the worker has cancelled says nothing about the address.
+            if not self._leaving.is_set():
+                raise self._connection.failed(link, status) from None
+        finally:
+            # The cancellation comes first, because a half-close would give back the records of running jobs.
+            if call.events is not None:
+                call.events.cancel()
+            with self._mutex:
+                self._call = None
+                self._locks.disconnect()
+                self._has_requests.notify_all()
+
+    def _requests(self, call: _Call) -> Iterator[WorkRequest]:
+        """Runs in a thread of gRPC. Each message has all that is ready. The end half-closes the stream."""
+        request: WorkRequest | None = WorkRequest(start=self._start)
+        while request is not None:
+            yield request
+            with self._mutex:
+                request = None
+                while self._call is call and not self._leaving.is_set() and (request := self._locks.request()) is None:
+                    self._has_requests.wait()
+
+    def _keep(self) -> None:
+        self._tick_until(lambda: self._locks.is_stopping and not self._locks.running)
+        deadline = now() + self._connection.timeout
+        self._tick_until(lambda: not self._locks.unsettled() or not self._receiver.is_alive() or now() > deadline)
+        with self._mutex:
+            unsettled, is_connected = self._locks.unsettled(), self._locks.is_connected
+            self._leaving.set()
+            self._has_requests.notify_all()
+        if unsettled:
+            text = f"{unsettled} job(s) are not settled, and may be delivered again; the last failure: "
+            self.abandon(None, Error("CONNECTION_FAILED", f"{text}{self._connection.last_failure}", True, True))
+        if is_connected:
+            self._receiver.join(max(deadline - now(), 0))
+        if (call := self._call) and call.events is not None:
+            call.events.cancel()
+        self.ended.set()
+        if self.on_change:
+            self.on_change()
+
+    def _tick_until(self, is_over: Callable[[], object]) -> None:
+        while True:
+            with self._mutex:
+                if self._locks.is_stopping:
+                    self._locks.return_waiting()
+                    self._has_jobs.notify_all()
+                if is_over():
+                    return
+                self._locks.tick(time.monotonic())
+                self._has_requests.notify_all()
+            time.sleep(_TICK)
