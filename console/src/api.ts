@@ -7,6 +7,7 @@ import { ClusterService } from "../gen/cluster_pb.js";
 import { ConsumerService } from "../gen/consumer_pb.js";
 import { GroupService } from "../gen/group_pb.js";
 import { ProducerService } from "../gen/producer_pb.js";
+import { QueueService } from "../gen/queue_pb.js";
 import { TransactionService } from "../gen/transaction_pb.js";
 import { baseUrl, send, Undelivered } from "./transport.js";
 
@@ -28,6 +29,7 @@ export const cluster = createClient(ClusterService, transport);
 export const consumer = createClient(ConsumerService, transport);
 export const groups = createClient(GroupService, transport);
 export const producer = createClient(ProducerService, transport);
+export const queues = createClient(QueueService, transport);
 export const transactions = createClient(TransactionService, transport);
 
 /** Why something has failed. */
@@ -40,7 +42,8 @@ export interface Failure {
 
 /** Begins a message with a capital letter, unless its first word may be a name. */
 function sentence(text: string): string {
-  const word = /^(?:an?|the|this|there|no|too|use|send|call|name|write|topic|partition|group|broker|pages|only)(?= )/;
+  const word =
+    /^(?:an?|the|this|there|no|too|use|send|call|name|write|topic|partition|group|queues?|broker|pages|only)(?= )/;
   return text.replace(word, (first) => first.charAt(0).toUpperCase() + first.slice(1));
 }
 

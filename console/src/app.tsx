@@ -16,6 +16,8 @@ import { Group } from "./views/group.js";
 import { Groups } from "./views/groups.js";
 import { Login } from "./views/login.js";
 import { Overview } from "./views/overview.js";
+import { Queue } from "./views/queue.js";
+import { Queues } from "./views/queues.js";
 import { Topic } from "./views/topic.js";
 import { Topics } from "./views/topics.js";
 import { Transactions } from "./views/transactions.js";
@@ -24,6 +26,7 @@ const SECTIONS: [title: string, path: string, icon: IconName][] = [
   ["Overview", "", "overview"],
   ["Topics", "topics", "topics"],
   ["Groups", "groups", "groups"],
+  ["Queues", "queues", "queues"],
   ["Brokers", "brokers", "brokers"],
   ["Transactions", "transactions", "transactions"],
   ["Access", "access", "access"],
@@ -38,6 +41,8 @@ function View({ path: [section = "", name], params }: Route): JSX.Element {
       return name === undefined ? <Topics params={params} /> : <Topic key={name} name={name} params={params} />;
     case "groups":
       return name === undefined ? <Groups params={params} /> : <Group key={name} id={name} />;
+    case "queues":
+      return name === undefined ? <Queues params={params} /> : <Queue key={name} id={name} params={params} />;
     case "brokers":
       return <Brokers />;
     case "transactions":

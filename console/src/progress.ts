@@ -6,7 +6,7 @@ import { consumer } from "./api.js";
 import { sum } from "./format.js";
 
 /** The number of samples that are kept: ten minutes. */
-const KEPT = 300;
+export const KEPT_SAMPLES = 300;
 /** The most partitions in one question to the brokers, and in all questions of one look. */
 const ASKED_AT_ONCE = 100;
 const MAX_ASKED = 500;
@@ -67,6 +67,11 @@ export function lastCommit(group: GroupDescription): number | undefined {
 /** A name for a partition of a topic. */
 export function keyOf({ topic, partition }: { topic: string; partition: number }): string {
   return `${topic} ${partition}`;
+}
+
+/** The names of the topics of some partitions. */
+export function topicsOf(partitions: { topic: string }[]): string[] {
+  return [...new Set(partitions.map((one) => one.topic))];
 }
 
 /** Asks what follows the committed offsets. */
@@ -131,5 +136,5 @@ export async function observe(
   );
   const end = sum(group.partitions, (one) => one.logEndOffset);
   const sample = { at, lag: totalLag(group), end, hasMoved, members: group.members.length };
-  return { group, partitions, samples: [...(last?.samples.slice(1 - KEPT) ?? []), sample] };
+  return { group, partitions, samples: [...(last?.samples.slice(1 - KEPT_SAMPLES) ?? []), sample] };
 }

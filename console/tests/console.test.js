@@ -59,6 +59,7 @@ test("an empty cluster says what to do in each view", () =>
       "": "The cluster is healthy",
       topics: "There is no topic yet.",
       groups: "There is no group yet.",
+      queues: "There is no queue yet.",
       brokers: "Running",
       transactions: "No transaction is open.",
       access: "You are not logged in",

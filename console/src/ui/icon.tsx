@@ -6,6 +6,7 @@ const PATHS = {
   topics: "M4 6h16M4 12h16M4 18h10",
   groups:
     "M9 11a3.5 3.5 0 1 0 0-7 3.5 3.5 0 0 0 0 7M2.5 20a6.5 6.5 0 0 1 13 0M16 4.3a3.5 3.5 0 0 1 0 6.4M18.5 14.5a6.5 6.5 0 0 1 3 5.5",
+  queues: "M3 13h5l1.5 3h5l1.5-3h5M3 13v7h18v-7l-3-8H6z",
   brokers: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",
   transactions: "M4 8h15l-4-4M20 16H5l4 4",
   access: "M6 11h12v9H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",

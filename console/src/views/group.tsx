@@ -2,12 +2,12 @@
 import type { JSX } from "preact";
 import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
-import type { GroupDescription, GroupMember, GroupPartition } from "../../gen/group_pb.js";
+import { type GroupDescription, GroupKind, type GroupMember, type GroupPartition } from "../../gen/group_pb.js";
 import { groups } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
 import { explainLag } from "../lag.js";
 import { useLoad } from "../load.js";
-import { keyOf, lagOf, lastCommit, observe, type Progress } from "../progress.js";
+import { keyOf, lagOf, lastCommit, observe, type Progress, topicsOf } from "../progress.js";
 import { Caller, onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
@@ -15,10 +15,14 @@ import { Action, type Closable, Dialog, useActions } from "../ui/form.js";
 import { Ago, Banner, Bar, Card, Empty, Loaded, Name, None, Page, Stats, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 import { GroupBadge, Lag, protocolName } from "./groups.js";
-import { ResetDialog } from "./reset.js";
+import { ResetDialog, type Resettable } from "./reset.js";
 import { SkipDialog } from "./skip.js";
 
 const INTERVAL_MS = 2000;
+
+function resettable({ groupId, partitions, members }: GroupDescription): Resettable {
+  return { groupId, kind: GroupKind.CONSUMER, topics: topicsOf(partitions), members: members.length };
+}
 
 function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
   const remove = async (): Promise<string> => {
@@ -175,7 +179,7 @@ export function Group({ id }: { id: string }): JSX.Element {
         label="Reset offsets"
         kind="primary"
         needs={onGroup(AccessOperation.READ, id)}
-        dialog={(close) => <ResetDialog group={described} onDone={watched.reload} close={close} />}
+        dialog={(close) => <ResetDialog group={resettable(described)} onDone={watched.reload} close={close} />}
       />
       <Action
         label="Delete"

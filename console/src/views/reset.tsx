@@ -1,9 +1,9 @@
-/** Moves the offsets of a group, after a preview. */
+/** Moves the offsets of a group or a queue, after a preview. */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { OffsetSpec } from "../../gen/consumer_pb.js";
-import type { GroupDescription, ResetOffsetsRequestSchema, ResetResult } from "../../gen/group_pb.js";
+import { GroupKind, type ResetOffsetsRequestSchema, type ResetResult } from "../../gen/group_pb.js";
 import { groups } from "../api.js";
 import { count, plural } from "../format.js";
 import { useLoad, useSettled } from "../load.js";
@@ -13,6 +13,15 @@ import { Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 type Request = MessageInitShape<typeof ResetOffsetsRequestSchema>;
+
+/** A consumer group or a queue. */
+export interface Resettable {
+  groupId: string;
+  kind: GroupKind;
+  topics: string[];
+  /** The number of its members or workers. */
+  members: number;
+}
 
 /** The new position. `undefined` while its field is not filled in. */
 function target({ to = "latest", number = "", time = "" }: Values): Request["to"] {
@@ -26,7 +35,7 @@ function target({ to = "latest", number = "", time = "" }: Values): Request["to"
     : { case: "position", value: { spec: OffsetSpec.TIMESTAMP, timestampMs: BigInt(ms) } };
 }
 
-function effect({ before, after, error }: ResetResult): JSX.Element | string {
+function effect({ before, after, error }: ResetResult, isQueue: boolean): JSX.Element | string {
   if (error)
     return (
       <span class="bad">
@@ -34,6 +43,10 @@ function effect({ before, after, error }: ResetResult): JSX.Element | string {
       </span>
     );
   if (before === undefined) return `Starts at ${count(after)}`;
+  if (isQueue) {
+    // Some records after a queue's start may be done already.
+    return after > before ? `Skips up to ${plural(after - before, "record")}` : `Delivers all from ${count(after)} on`;
+  }
   if (before === after) return <None>No change</None>;
   return after > before
     ? `Skips ${plural(after - before, "record")}`
@@ -44,12 +57,16 @@ const COLUMNS: Column<ResetResult>[] = [
   ["Partition", (row) => `${row.topic} ${row.partition}`, "name"],
   ["Now", (row) => (row.before === undefined ? <None /> : count(row.before)), "number wide-only"],
   ["New", (row) => (row.error ? <None /> : count(row.after)), "number wide-only"],
-  ["Effect", effect, "prose"],
 ];
 
-/** Says that offsets cannot change now. */
-export function HasMembers({ group }: { group: GroupDescription }): JSX.Element {
-  const state = `The group has ${plural(group.members.length, "member")}.`;
+/** Says that a group or a queue cannot change now. */
+export function HasMembers({ kind, members }: Pick<Resettable, "kind" | "members">): JSX.Element {
+  if (kind === GroupKind.QUEUE) {
+    return (
+      <Banner tone="warning" state={`The queue has ${plural(members, "worker")}.`} next="Stop its workers first." />
+    );
+  }
+  const state = `The group has ${plural(members, "member")}.`;
   return <Banner tone="warning" state={state} next="Stop its consumers first. Its offsets can then change." />;
 }
 
@@ -58,17 +75,19 @@ export function ResetDialog({
   group,
   onDone,
   close,
-}: Closable & { group: GroupDescription; onDone: () => void }): JSX.Element {
+}: Closable & { group: Resettable; onDone: () => void }): JSX.Element {
   const [values, setValues] = useState<Values>({});
   const settled = useSettled(values);
-  const topics = [...new Set(group.partitions.map((one) => one.topic))];
+  const { groupId, kind, topics, members } = group;
+  const isQueue = kind === GroupKind.QUEUE;
   const request = {
-    groupId: group.groupId,
+    groupId,
+    kind,
     to: target(settled),
     topics: settled.topic ? [{ topic: settled.topic }] : [],
   };
   const [unticked, setUnticked] = useState(new Set<string>());
-  const hasMembers = group.members.length > 0;
+  const hasMembers = members > 0;
   const canPreview = request.to !== undefined && !hasMembers;
   const preview = useLoad(
     JSON.stringify([settled.to, settled.number, settled.time, settled.topic, canPreview]),
@@ -95,7 +114,8 @@ export function ResetDialog({
   const reset = async (): Promise<string> => {
     const offsets = chosen.map(({ topic, partition, after }) => ({ topic, partition, offset: after }));
     const { results } = await groups.resetOffsets({
-      groupId: group.groupId,
+      groupId,
+      kind,
       to: { case: "offsets", value: { offsets } },
     });
     onDone();
@@ -111,7 +131,7 @@ export function ResetDialog({
   const isBlocked = values !== settled || chosen.length === 0;
   return (
     <Dialog
-      title={`Reset the offsets of ${group.groupId}`}
+      title={isQueue ? `Reset ${groupId}` : `Reset the offsets of ${groupId}`}
       submit="Reset"
       isDangerous
       isBlocked={isBlocked}
@@ -119,6 +139,7 @@ export function ResetDialog({
       onSubmit={reset}
       close={close}
     >
+      {isQueue && <p>In the chosen partitions, the queue forgets which records are done, retrying or dead.</p>}
       <div class="columns">
         <Field label="Move to">
           <select name="to">
@@ -131,7 +152,7 @@ export function ResetDialog({
         </Field>
         <Field label="Topic">
           <select name="topic">
-            <option value="">All with a committed offset</option>
+            <option value="">{isQueue ? "All that the queue reads" : "All with a committed offset"}</option>
             {topics.map((topic) => (
               <option key={topic}>{topic}</option>
             ))}
@@ -171,14 +192,14 @@ export function ResetDialog({
         )}
       </div>
       {hasMembers ? (
-        <HasMembers group={group} />
+        <HasMembers kind={kind} members={members} />
       ) : (
         <Loaded from={preview}>
           {(rows) => (
             <Table
               label="Preview"
               rows={rows}
-              columns={[["Chosen", tick], ...COLUMNS]}
+              columns={[["Chosen", tick], ...COLUMNS, ["Effect", (row) => effect(row, isQueue), "prose"]]}
               firstRows={10}
               keyOf={keyOf}
               empty={<Empty title="Nothing would change yet." />}

@@ -1,14 +1,23 @@
-/** The settings of a topic, each with its meaning and unit. */
+/** The settings of a topic or a queue, each with its meaning and unit. */
 import type { JSX } from "preact";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { ConfigEntry } from "../../gen/admin_pb.js";
-import { admin } from "../api.js";
+import type { DescribeQueueResponse } from "../../gen/queue_pb.js";
+import { admin, queues } from "../api.js";
 import { bytes, plural } from "../format.js";
-import { useLoad } from "../load.js";
-import { onTopic, useMay } from "../rights.js";
+import { type Loading, useLoad } from "../load.js";
+import { onGroup, onTopic, type Right, useMay } from "../rights.js";
 import { type Closable, Dialog, Field, Opener, type Values } from "../ui/form.js";
-import { Badge, Empty, Loaded, Name } from "../ui/parts.js";
+import { Badge, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { type Column, Search, Table } from "../ui/table.js";
+
+/** One setting. A queue does not tell its defaults. */
+type Entry = Pick<ConfigEntry, "name" | "value" | "isOverridden" | "documentation" | "unit"> & {
+  defaultValue?: string;
+};
+
+/** Sets some settings, and gives others their defaults. */
+type Alter = (change: { set?: Record<string, string>; unset?: string[] }) => Promise<void>;
 
 /** What people may type for a unit. */
 const EXAMPLES: Record<string, string> = {
@@ -41,25 +50,17 @@ export function settingText(value: string, unit: string): string {
   return unit === "bytes" ? bytes(Number(value)) : `${value} ${unit}`.trim();
 }
 
-function EditDialog({
-  topic,
-  entry,
-  onDone,
-  close,
-}: Closable & { topic: string; entry: ConfigEntry; onDone: () => void }): JSX.Element {
+function EditDialog({ entry, alter, close }: Closable & { entry: Entry; alter: Alter }): JSX.Element {
   const save = async ({ value: typed = "" }: Values): Promise<string> => {
     const value = settingValue(typed);
-    await admin.alterConfigs(value ? { topic, set: { [entry.name]: value } } : { topic, unset: [entry.name] });
-    onDone();
+    await alter(value ? { set: { [entry.name]: value } } : { unset: [entry.name] });
     return value ? `Changed ${entry.name}.` : `${entry.name} has its default again.`;
   };
+  const ofDefault = entry.defaultValue === undefined ? "" : `: ${settingText(entry.defaultValue, entry.unit)}`;
   return (
     <Dialog title={entry.name} submit="Save" onSubmit={save} close={close}>
       <p>{entry.documentation}</p>
-      <Field
-        label="Value"
-        hint={`${EXAMPLES[entry.unit] ?? ""} Leave it empty for the default: ${settingText(entry.defaultValue, entry.unit)}.`}
-      >
+      <Field label="Value" hint={`${EXAMPLES[entry.unit] ?? ""} Leave it empty for the default${ofDefault}.`}>
         <input
           name="value"
           defaultValue={entry.isOverridden ? entry.value : ""}
@@ -71,16 +72,26 @@ function EditDialog({
   );
 }
 
-/** The tab with the settings. Those that were changed come first. */
-export function Settings({ topic, filter }: { topic: string; filter: string }): JSX.Element {
-  const described = useLoad(topic, (call) => admin.describeConfigs({ topic }, call));
-  const right = onTopic(AccessOperation.ALTER_CONFIGS, topic);
+interface ListProps {
+  entries: Loading<Entry[]>;
+  /** The right to change them. */
+  right: Right;
+  alter: Alter;
+  filter: string;
+}
+
+/** Settings with a search field. Those that were changed come first. */
+function SettingList({ entries, right, alter, filter }: ListProps): JSX.Element {
   const missing = useMay(right) === false ? right : undefined;
-  const value = (entry: ConfigEntry): JSX.Element => (
+  const value = (entry: Entry): JSX.Element => (
     <>
-      <strong>
-        <Name text={settingText(entry.value, entry.unit)} />
-      </strong>{" "}
+      {entry.value ? (
+        <strong>
+          <Name text={settingText(entry.value, entry.unit)} />
+        </strong>
+      ) : (
+        <None />
+      )}{" "}
       {entry.isOverridden && <Badge tone="neutral">Changed</Badge>}
       {entry.unit in EXAMPLES && (
         <small class="wide-only">
@@ -89,16 +100,16 @@ export function Settings({ topic, filter }: { topic: string; filter: string }): 
       )}
     </>
   );
-  const edit = (entry: ConfigEntry): JSX.Element => (
+  const edit = (entry: Entry): JSX.Element => (
     <Opener
       label="Edit"
       subject={entry.name}
       kind="small"
       missing={missing}
-      dialog={(close) => <EditDialog topic={topic} entry={entry} onDone={described.reload} close={close} />}
+      dialog={(close) => <EditDialog entry={entry} alter={alter} close={close} />}
     />
   );
-  const columns: Column<ConfigEntry>[] = [
+  const columns: Column<Entry>[] = [
     [
       "Setting",
       (entry) => (
@@ -112,15 +123,15 @@ export function Settings({ topic, filter }: { topic: string; filter: string }): 
     ["Value", value],
     ["Actions", edit, "actions-cell"],
   ];
-  const matches = (entry: ConfigEntry): boolean =>
+  const matches = (entry: Entry): boolean =>
     `${entry.name} ${entry.documentation}`.toLowerCase().includes(filter.toLowerCase());
   return (
     <div class="card">
       <div class="toolbar">
         <Search label="Search settings" value={filter} />
       </div>
-      <Loaded from={described}>
-        {({ configs }) => {
+      <Loaded from={entries}>
+        {(configs) => {
           const rows = configs
             .filter(matches)
             .sort((one, other) => Number(other.isOverridden) - Number(one.isOverridden));
@@ -137,4 +148,36 @@ export function Settings({ topic, filter }: { topic: string; filter: string }): 
       </Loaded>
     </div>
   );
+}
+
+/** The tab with the settings of a topic. */
+export function Settings({ topic, filter }: { topic: string; filter: string }): JSX.Element {
+  const entries = useLoad<Entry[]>(topic, async (call) => (await admin.describeConfigs({ topic }, call)).configs);
+  const alter: Alter = (change) => admin.alterConfigs({ topic, ...change }).then(entries.reload);
+  const right = onTopic(AccessOperation.ALTER_CONFIGS, topic);
+  return <SettingList entries={entries} right={right} alter={alter} filter={filter} />;
+}
+
+/** The tab with the settings of a queue. */
+export function QueueSettings({
+  queue,
+  filter,
+  onChanged,
+}: {
+  queue: DescribeQueueResponse;
+  filter: string;
+  onChanged: () => void;
+}): JSX.Element {
+  const { groupId, settings } = queue;
+  const value = settings.map(({ name, value, isOverridden, doc }) => ({
+    name,
+    value,
+    isOverridden,
+    documentation: doc,
+    unit: name.endsWith(".ms") ? "ms" : "",
+    defaultValue: isOverridden || !value ? undefined : value,
+  }));
+  const alter: Alter = (change) => queues.configureQueue({ groupId, ...change }).then(onChanged);
+  const right = onGroup(AccessOperation.ALTER_CONFIGS, groupId);
+  return <SettingList entries={{ value, reload: onChanged }} right={right} alter={alter} filter={filter} />;
 }

@@ -1,7 +1,7 @@
 /** Moves a group past one record, which the user sees first. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { GroupDescription, GroupPartition } from "../../gen/group_pb.js";
+import { type GroupDescription, GroupKind, type GroupPartition } from "../../gen/group_pb.js";
 import { groups } from "../api.js";
 import { count, localTime } from "../format.js";
 import { useLoad } from "../load.js";
@@ -46,7 +46,7 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
       onSubmit={skip}
       close={close}
     >
-      {group.members.length > 0 && <HasMembers group={group} />}
+      {group.members.length > 0 && <HasMembers kind={GroupKind.CONSUMER} members={group.members.length} />}
       <Loaded from={next}>
         {() =>
           row ? (

@@ -16,10 +16,11 @@ import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { RateCharts } from "./overview.js";
 import { Partitions } from "./partitions.js";
+import { QueueList } from "./queues.js";
 import { Settings } from "./settings.js";
 import { WriteRecord } from "./write.js";
 
-const TABS = ["Messages", "Partitions", "Groups", "Rates", "Settings"];
+const TABS = ["Messages", "Partitions", "Groups", "Queues", "Rates", "Settings"];
 
 function DeleteDialog({ name, close }: Closable & { name: string }): JSX.Element {
   const [typed, setTyped] = useState<string>();
@@ -62,6 +63,8 @@ function Tab({
       return <Partitions topic={topic} />;
     case "groups":
       return <GroupList topic={topic.name} params={params} />;
+    case "queues":
+      return <QueueList topic={topic.name} params={params} />;
     case "rates":
       return <RateCharts rates={figures?.rates ?? []} />;
     case "settings":

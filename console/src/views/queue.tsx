@@ -1,0 +1,225 @@
+/** One queue, with its tabs. */
+import type { JSX } from "preact";
+import { useContext } from "preact/hooks";
+import { AccessOperation } from "../../gen/access_pb.js";
+import { GroupKind } from "../../gen/group_pb.js";
+import type { DescribeQueueResponse, QueuePartition, QueueWorker } from "../../gen/queue_pb.js";
+import { groups, queues } from "../api.js";
+import { compact, count, plural } from "../format.js";
+import { useLoad } from "../load.js";
+import { KEPT_SAMPLES, keyOf, topicsOf } from "../progress.js";
+import { explainQueue, type Totals, totalsOf } from "../queue.js";
+import { Caller, onGroup } from "../rights.js";
+import { href, type Params } from "../route.js";
+import { Chart } from "../ui/chart.js";
+import { Action, type Closable, Dialog } from "../ui/form.js";
+import { Banner, Card, Empty, Loaded, Name, None, Page, Stats, Tabs } from "../ui/parts.js";
+import { type Column, Table } from "../ui/table.js";
+import { DeadRecordList } from "./dead.js";
+import { Oldest, WaitingRecords } from "./queues.js";
+import { HasMembers, ResetDialog, type Resettable } from "./reset.js";
+import { QueueSettings } from "./settings.js";
+
+const INTERVAL_MS = 2000;
+const TABS = { partitions: "Partitions", dead: "Dead records", workers: "Workers", settings: "Settings" };
+
+/** A queue, and its totals since the view was opened. */
+interface Watched {
+  queue: DescribeQueueResponse;
+  /** Oldest first. */
+  samples: (Totals & { at: number })[];
+}
+
+function resettable({ groupId, partitions, workers }: DescribeQueueResponse): Resettable {
+  return { groupId, kind: GroupKind.QUEUE, topics: topicsOf(partitions), members: workers.length };
+}
+
+function DeleteDialog({ queue, close }: Closable & { queue: DescribeQueueResponse }): JSX.Element {
+  const remove = async (): Promise<string> => {
+    await groups.deleteGroups({ groupIds: [queue.groupId] });
+    location.assign(href(["queues"]));
+    return `Deleted the queue ${queue.groupId}.`;
+  };
+  const isBlocked = queue.workers.length > 0;
+  return (
+    <Dialog
+      title={`Delete ${queue.groupId}`}
+      submit="Delete"
+      isDangerous
+      isBlocked={isBlocked}
+      onSubmit={remove}
+      close={close}
+    >
+      {isBlocked && <HasMembers kind={GroupKind.QUEUE} members={queue.workers.length} />}
+      <p>The queue forgets its settings, and which records are done or dead. No record is deleted.</p>
+    </Dialog>
+  );
+}
+
+function Partitions({ partitions }: { partitions: QueuePartition[] }): JSX.Element {
+  const start = ({ topic, partition, startOffset: at }: QueuePartition): JSX.Element =>
+    at === undefined ? (
+      <None />
+    ) : (
+      <a
+        title="Show the records from here on"
+        href={href(["topics", topic], { from: "offset", at: `${at}`, partition: `${partition}` })}
+      >
+        {count(at)}
+      </a>
+    );
+  const problem = (row: QueuePartition): JSX.Element =>
+    row.problem ? (
+      <span class="bad">
+        <Name text={row.problem} />
+      </span>
+    ) : (
+      <None />
+    );
+  const columns: Column<QueuePartition>[] = [
+    ["Topic", ({ topic }) => <a href={href(["topics", topic])}>{topic}</a>, "name"],
+    ["Partition", (row) => row.partition, "number"],
+    ["Waiting", (row) => <WaitingRecords totals={totalsOf([row])} />, "number"],
+    ["Locked", (row) => count(row.locked), "number"],
+    ["Retrying", (row) => count(row.retrying), "number"],
+    ["Dead", (row) => count(row.dead), "number"],
+    ["Oldest", (row) => <Oldest totals={totalsOf([row])} />, "number"],
+    ["Start offset", start, "number"],
+  ];
+  if (partitions.some((one) => one.problem)) columns.push(["Problem", problem, "prose"]);
+  return (
+    <Table
+      label="List of partitions"
+      rows={partitions.toSorted((one, other) => Number(!!other.problem) - Number(!!one.problem))}
+      columns={columns}
+      keyOf={keyOf}
+      empty={<Empty title="The queue has no partitions." />}
+    />
+  );
+}
+
+function Workers({ workers }: { workers: QueueWorker[] }): JSX.Element {
+  const code = (text: string): JSX.Element => (
+    <code>
+      <Name text={text} />
+    </code>
+  );
+  const columns: Column<QueueWorker>[] = [
+    ["Client", (worker) => <Name text={worker.clientId || "–"} />, "name"],
+    ["Host", (worker) => code(worker.host)],
+    ["Reads", ({ topics }) => (topics.length > 2 ? plural(topics.length, "topic") : topics.join(", ")), "name"],
+    ["Locked", (worker) => count(worker.locked), "number"],
+    ["Worker id", (worker) => code(worker.workerId), "name"],
+  ];
+  const empty = (
+    <Empty title="No worker is connected.">Workers that poll with Receive or over HTTP are not listed.</Empty>
+  );
+  return (
+    <div class="card">
+      <Table label="List of workers" rows={workers} columns={columns} keyOf={(one) => one.workerId} empty={empty} />
+    </div>
+  );
+}
+
+interface TabProps extends Watched {
+  params: Params;
+  isLimited: boolean;
+  onChanged: () => void;
+}
+
+function Tab({ queue, samples, params, isLimited, onChanged }: TabProps): JSX.Element {
+  switch (params.tab) {
+    case "dead":
+      return <DeadRecordList queue={queue} after={params.after ?? ""} onChanged={onChanged} />;
+    case "workers":
+      return <Workers workers={queue.workers} />;
+    case "settings":
+      return <QueueSettings queue={queue} filter={params.q ?? ""} onChanged={onChanged} />;
+    default:
+      return (
+        <>
+          <Card title="Records since this view was opened">
+            <Chart
+              samples={samples}
+              format={compact}
+              lines={[
+                ["Waiting", (sample) => (sample.isPartial ? undefined : sample.waiting)],
+                ["Locked", (sample) => sample.locked],
+              ]}
+            />
+          </Card>
+          <Card title="Partitions" actions={isLimited && <small>Only topics that you may see</small>}>
+            <Partitions partitions={queue.partitions} />
+          </Card>
+        </>
+      );
+  }
+}
+
+function Summary({ queue }: { queue: DescribeQueueResponse }): JSX.Element {
+  const totals = totalsOf(queue.partitions);
+  return (
+    <Stats
+      items={[
+        ["Waiting", <WaitingRecords key="waiting" totals={totals} />],
+        ["Locked", count(totals.locked)],
+        ["Retrying", count(totals.retrying)],
+        ["Dead", count(totals.dead), totals.dead > 0 ? "warning" : undefined],
+        ["Oldest", <Oldest key="oldest" totals={totals} />],
+        ["Workers", count(queue.workers.length)],
+      ]}
+    />
+  );
+}
+
+/** The view of one queue. */
+export function Queue({ id, params }: { id: string; params: Params }): JSX.Element {
+  const watched = useLoad<Watched>(
+    id,
+    async (call, last) => {
+      const queue = await queues.describeQueue({ groupId: id }, call);
+      const sample = { ...totalsOf(queue.partitions), at: Date.now() };
+      return { queue, samples: [...(last?.samples.slice(1 - KEPT_SAMPLES) ?? []), sample] };
+    },
+    INTERVAL_MS,
+  );
+  const caller = useContext(Caller);
+  const isLimited = !!caller?.principal && !caller.isSuperUser;
+  const described = watched.value?.queue;
+  const tabs = Object.entries(TABS).map(([tab, title]) => ({
+    title,
+    href: href(["queues", id], { tab }),
+    isCurrent: tab === (params.tab ?? "partitions"),
+  }));
+  const actions = described && (
+    <>
+      <Action
+        label="Reset"
+        subject="queue"
+        needs={onGroup(AccessOperation.READ, id)}
+        dialog={(close) => <ResetDialog group={resettable(described)} onDone={watched.reload} close={close} />}
+      />
+      <Action
+        label="Delete"
+        subject="queue"
+        kind="danger"
+        needs={onGroup(AccessOperation.DELETE, id)}
+        dialog={(close) => <DeleteDialog queue={described} close={close} />}
+      />
+    </>
+  );
+  return (
+    <Page title={id} parent={{ title: "Queues", href: href(["queues"]) }} actions={actions}>
+      <Loaded from={watched}>
+        {({ queue, samples }) => (
+          <>
+            {!watched.failure && <Banner {...explainQueue(queue, isLimited)} />}
+            <Summary queue={queue} />
+            <Tabs label="Parts of the queue" tabs={tabs} />
+            <Tab queue={queue} samples={samples} params={params} isLimited={isLimited} onChanged={watched.reload} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
