@@ -230,6 +230,42 @@ groups:
           summary: "Groups of coordinator {{ $labels.node }} rebalance {{ $value | humanize }} times a second"
           description: Members join and leave all the time. Partitions that move are not read meanwhile.
           runbook: docs/runbooks/group-rebalances.md
+      - alert: ThalwegQueueRecordTooOld
+        expr: max by (group, topic) (thalweg_queue_oldest_record_age_seconds) > 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The oldest unfinished record of queue {{ $labels.group }} in {{ $labels.topic }} is {{ $value | humanizeDuration }} old"
+          description: Its workers are too few or have stopped, or one record fails or stays locked for long.
+          runbook: docs/runbooks/queues.md
+      # Workers that poll do not count as workers, but they lock records.
+      - alert: ThalwegQueueWithoutWorkers
+        expr: >-
+          max by (group, topic) (thalweg_queue_backlog_records) > 0
+          and on (group, topic) thalweg_queue_oldest_record_age_seconds > 300
+          unless on (group) (thalweg_queue_workers > 0 or thalweg_queue_records{state="locked"} > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} wait in queue {{ $labels.group }}, which has no worker"
+          description: No worker is connected, no record is locked, and the oldest record is older than 5 minutes.
+          runbook: docs/runbooks/queues.md
+      # The count is stored, so it goes on at another coordinator. increase() would miss the deaths during that move.
+      - alert: ThalwegQueueRecordsDie
+        expr: max by (group, topic) (thalweg_queue_dead_records_total) - min by (group, topic) (min_over_time(thalweg_queue_dead_records_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} records of {{ $labels.topic }} have died in queue {{ $labels.group }} within 15 minutes"
+          description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
+          runbook: docs/runbooks/queues.md
+      - alert: ThalwegQueueProblem
+        expr: max by (group, topic) (thalweg_queue_has_problem) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Queue {{ $labels.group }} has a problem in {{ $labels.topic }}"
+          description: The queue cannot read a partition, cannot write its dead letters, or is at a limit. thalweg queue describe names the cause.
+          runbook: docs/runbooks/queues.md
       - alert: ThalwegUnservedShards
         expr: max(thalweg_unserved_shards) > 0
         for: 1m

@@ -270,3 +270,87 @@ tests:
               summary: A certificate of a expires in 1d 0h 0m 0s
               description: After that, nobody can open a connection to this server. thalweg cluster health names the certificate.
               runbook: docs/runbooks/certificate-expires.md
+  - name: a queue has an old record until it is done
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="mail",topic="jobs"}', values: '7200x20 0x10'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="quick",topic="jobs"}', values: '600x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegQueueRecordTooOld}
+      - eval_time: 15m
+        alertname: ThalwegQueueRecordTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning, group: mail, topic: jobs}
+            exp_annotations:
+              summary: The oldest unfinished record of queue mail in jobs is 2h 0m 0s old
+              description: Its workers are too few or have stopped, or one record fails or stays locked for long.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 25m, alertname: ThalwegQueueRecordTooOld}
+  - name: records wait in a queue without workers, but not in queues whose workers poll
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_backlog_records{group="mail",topic="jobs"}', values: '40x30'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="mail",topic="jobs"}', values: '400+60x30'}
+      - {series: 'thalweg_queue_workers{group="mail"}', values: '0x20 1x10'}
+      - {series: 'thalweg_queue_records{group="mail",topic="jobs",state="locked"}', values: '0x30'}
+      - {series: 'thalweg_queue_backlog_records{group="busy",topic="jobs"}', values: '40x30'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="busy",topic="jobs"}', values: '400x30'}
+      - {series: 'thalweg_queue_workers{group="busy"}', values: '2x30'}
+      - {series: 'thalweg_queue_records{group="busy",topic="jobs",state="locked"}', values: '0x30'}
+      - {series: 'thalweg_queue_backlog_records{group="polled",topic="jobs"}', values: '40x30'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="polled",topic="jobs"}', values: '400x30'}
+      - {series: 'thalweg_queue_workers{group="polled"}', values: '0x30'}
+      - {series: 'thalweg_queue_records{group="polled",topic="jobs",state="locked"}', values: '0x4 1 0x4 1 0x4 1 0x4 1 0x4 1'}
+      - {series: 'thalweg_queue_backlog_records{group="fresh",topic="jobs"}', values: '3x30'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="fresh",topic="jobs"}', values: '2x30'}
+      - {series: 'thalweg_queue_workers{group="fresh"}', values: '0x30'}
+      - {series: 'thalweg_queue_records{group="fresh",topic="jobs",state="locked"}', values: '0x30'}
+      - {series: 'thalweg_queue_backlog_records{group="pausing",topic="jobs"}', values: '0x30'}
+      - {series: 'thalweg_queue_oldest_record_age_seconds{group="pausing",topic="jobs"}', values: '400x30'}
+      - {series: 'thalweg_queue_workers{group="pausing"}', values: '0x30'}
+      - {series: 'thalweg_queue_records{group="pausing",topic="jobs",state="locked"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegQueueWithoutWorkers}
+      - eval_time: 15m
+        alertname: ThalwegQueueWithoutWorkers
+        exp_alerts:
+          - exp_labels: {severity: warning, group: mail, topic: jobs}
+            exp_annotations:
+              summary: 40 records of jobs wait in queue mail, which has no worker
+              description: No worker is connected, no record is locked, and the oldest record is older than 5 minutes.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 25m, alertname: ThalwegQueueWithoutWorkers}
+  - name: records die while their queue moves, and neither a move nor a lower count is a death
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_dead_records_total{group="mail",topic="jobs",node="1"}', values: '5x9 stale'}
+      - {series: 'thalweg_queue_dead_records_total{group="mail",topic="jobs",node="2"}', values: '_x10 8x30'}
+      - {series: 'thalweg_queue_dead_records_total{group="moved",topic="jobs",node="1"}', values: '5x9 stale'}
+      - {series: 'thalweg_queue_dead_records_total{group="moved",topic="jobs",node="2"}', values: '_x10 5x30'}
+      - {series: 'thalweg_queue_dead_records_total{group="reset",topic="jobs"}', values: '9x9 4x30'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegQueueRecordsDie}
+      - eval_time: 12m
+        alertname: ThalwegQueueRecordsDie
+        exp_alerts:
+          - exp_labels: {severity: warning, group: mail, topic: jobs}
+            exp_annotations:
+              summary: 3 records of jobs have died in queue mail within 15 minutes
+              description: A worker has rejected them, or their last delivery has failed. They are not delivered again until someone sends them back.
+              runbook: docs/runbooks/queues.md
+      - {eval_time: 30m, alertname: ThalwegQueueRecordsDie}
+  - name: a problem of a queue lasts, and another one passes
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_queue_has_problem{group="mail",topic="jobs"}', values: '1x20'}
+      - {series: 'thalweg_queue_has_problem{group="quick",topic="jobs"}', values: '0x7 1x2 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegQueueProblem}
+      - eval_time: 10m
+        alertname: ThalwegQueueProblem
+        exp_alerts:
+          - exp_labels: {severity: critical, group: mail, topic: jobs}
+            exp_annotations:
+              summary: Queue mail has a problem in jobs
+              description: The queue cannot read a partition, cannot write its dead letters, or is at a limit. thalweg queue describe names the cause.
+              runbook: docs/runbooks/queues.md
