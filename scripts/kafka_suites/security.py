@@ -10,7 +10,6 @@ from .programs import LIMIT, ROOT, java, jvm, run, tool
 
 # The tests of franz-go that need what Thalweg does not serve.
 FRANZ_GO_SKIPS = {
-    "TestShareGroup.*|TestConsumeRegexShareSkipsInternal": "share groups",
     "TestOAuthAuth": "its tokens have no signature",
     "Test848RegexBrokerResolves": "a pattern never matches an internal topic here",
     "TestOptValuesCoversEveryOption": "it reads the source of franz-go, and calls no broker",
