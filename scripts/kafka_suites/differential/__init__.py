@@ -17,7 +17,7 @@ from benchmarks.kafka_protocol import kafka
 from servers import dev
 
 from ..programs import ROOT
-from . import access, groups, records, topics, transactions
+from . import access, groups, records, shares, topics, transactions
 from .peer import Peer, announced
 
 # What Kafka needs to run as Thalweg does here: with one broker, with logins and rules, and without delays.
@@ -33,6 +33,11 @@ KAFKA_SETTINGS = {
     "group.consumer.assignment.interval.ms": "0",
     "transaction.state.log.replication.factor": "1",
     "transaction.state.log.min.isr": "1",
+    "share.coordinator.state.topic.replication.factor": "1",
+    "share.coordinator.state.topic.min.isr": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
+    "group.share.assignment.interval.ms": "0",
+    "group.share.min.record.lock.duration.ms": "1000",
 }
 ABSENT = "(absent)"
 
@@ -66,7 +71,7 @@ def answers_of(peer: Peer) -> dict[str, Any]:
     # Kafka creates the topics of its coordinators when a client first looks for one.
     for kind in (0, 1):
         peer.call("FindCoordinator", key_type=kind, coordinator_keys=["first"])
-    for case in (*records.CASES, *topics.CASES, *groups.CASES, *transactions.CASES, *access.CASES):
+    for case in (*records.CASES, *topics.CASES, *groups.CASES, *transactions.CASES, *access.CASES, *shares.CASES):
         peer.case = case.__name__
         case(peer)
     for random_case in (groups.random_members, transactions.random_transactions):
