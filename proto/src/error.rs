@@ -412,6 +412,8 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::StaleCoordinatorEpoch
         | E::IncompatibleFeatureLevel
         | E::InvalidTransactionState
+        | E::LockLost
+        | E::WrongGroupKind
         | E::ProducerFenced => Code::FailedPrecondition,
         E::TransactionAborted | E::TransactionTimedOut => Code::Aborted,
         E::LeaderNotAvailable

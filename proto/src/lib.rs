@@ -8,6 +8,7 @@ pub mod error;
 pub mod features;
 mod header;
 mod lag;
+mod queue;
 mod reply;
 pub mod scan;
 mod secrets;

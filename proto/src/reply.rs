@@ -3,6 +3,7 @@
 use crate::internal::v1::classic_call::Step;
 use crate::internal::v1::group_call::Call;
 use crate::internal::v1::group_reply::Reply;
+use crate::internal::v1::{QueueCall, queue_call};
 use crate::v1;
 use std::mem::size_of_val;
 
@@ -12,7 +13,19 @@ impl Call {
         match self {
             Call::Heartbeat(heartbeat) => heartbeat.max_wait_ms() > 0,
             Call::Classic(call) => matches!(call.step, Some(Step::Join(_) | Step::Sync(_))),
+            Call::Queue(call) => matches!(call.step, Some(queue_call::Step::Lock(_))),
             _ => false,
+        }
+    }
+
+    /// How long the caller lets the coordinator wait for news, in milliseconds. `None` if the call has no such field.
+    pub fn max_wait_ms(&mut self) -> Option<&mut u32> {
+        match self {
+            Call::Heartbeat(heartbeat) => heartbeat.max_wait_ms.as_mut(),
+            Call::Queue(QueueCall { step: Some(queue_call::Step::Lock(lock)), .. }) => {
+                Some(&mut lock.max_wait_ms)
+            }
+            _ => None,
         }
     }
 }
@@ -21,6 +34,10 @@ impl Reply {
     /// Whether the answer only returns state. Dropping such an answer is harmless, because the caller can ask
     /// again.
     pub fn is_read_only(&self) -> bool {
+        if let Reply::Queue(answer) = self {
+            return answer.dead.is_some()
+                || answer.description.as_ref().is_some_and(|queue| !queue.partitions.is_empty());
+        }
         matches!(
             self,
             Reply::FetchOffsets(_)
@@ -39,6 +56,11 @@ impl Reply {
         let entries = match self {
             Reply::Heartbeat(_) => 0,
             Reply::Classic(answer) => size_of_val(answer.members.as_slice()),
+            Reply::Queue(answer) => {
+                let partitions =
+                    answer.description.as_ref().map_or(0, |queue| size_of_val(queue.partitions.as_slice()));
+                partitions + answer.dead.as_ref().map_or(0, |dead| size_of_val(dead.ranges.as_slice()))
+            }
             Reply::CommitOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::FetchOffsets(answer) => size_of_val(answer.offsets.as_slice()),
             Reply::ListGroups(answer) => size_of_val(answer.groups.as_slice()),

@@ -179,6 +179,11 @@ const (
 	// The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER. The write may or may
 	// not have happened. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
 	ErrorCode_ERROR_CODE_WRITE_INTERRUPTED ErrorCode = 62
+	// A record of a queue is not locked for the caller: the lock has expired, or the record is settled. Status
+	// FAILED_PRECONDITION.
+	ErrorCode_ERROR_CODE_LOCK_LOST ErrorCode = 63
+	// The id belongs to a queue and the call is for consumer groups, or the reverse. Status FAILED_PRECONDITION.
+	ErrorCode_ERROR_CODE_WRONG_GROUP_KIND ErrorCode = 64
 )
 
 // Enum value maps for ErrorCode.
@@ -247,6 +252,8 @@ var (
 		60: "ERROR_CODE_PERMISSION_DENIED",
 		61: "ERROR_CODE_ACCESS_CHANGED",
 		62: "ERROR_CODE_WRITE_INTERRUPTED",
+		63: "ERROR_CODE_LOCK_LOST",
+		64: "ERROR_CODE_WRONG_GROUP_KIND",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                      0,
@@ -312,6 +319,8 @@ var (
 		"ERROR_CODE_PERMISSION_DENIED":                60,
 		"ERROR_CODE_ACCESS_CHANGED":                   61,
 		"ERROR_CODE_WRITE_INTERRUPTED":                62,
+		"ERROR_CODE_LOCK_LOST":                        63,
+		"ERROR_CODE_WRONG_GROUP_KIND":                 64,
 	}
 )
 
@@ -1116,7 +1125,7 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x06_valueB\x0f\n" +
 	"\r_timestamp_ms\"9\n" +
 	"\tRecordSet\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xad\x11\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xe8\x11\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1e\n" +
@@ -1181,7 +1190,9 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x1aERROR_CODE_UNAUTHENTICATED\x10;\x12 \n" +
 	"\x1cERROR_CODE_PERMISSION_DENIED\x10<\x12\x1d\n" +
 	"\x19ERROR_CODE_ACCESS_CHANGED\x10=\x12 \n" +
-	"\x1cERROR_CODE_WRITE_INTERRUPTED\x10>*\x99\x01\n" +
+	"\x1cERROR_CODE_WRITE_INTERRUPTED\x10>\x12\x18\n" +
+	"\x14ERROR_CODE_LOCK_LOST\x10?\x12\x1f\n" +
+	"\x1bERROR_CODE_WRONG_GROUP_KIND\x10@*\x99\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x14\n" +

@@ -144,6 +144,59 @@ func (GroupState) EnumDescriptor() ([]byte, []int) {
 	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{1}
 }
 
+// How the members of a group share the records.
+type GroupKind int32
+
+const (
+	// Not set: the same as GROUP_KIND_CONSUMER.
+	GroupKind_GROUP_KIND_UNSPECIFIED GroupKind = 0
+	// A consumer group: each partition belongs to one member.
+	GroupKind_GROUP_KIND_CONSUMER GroupKind = 1
+	// A queue: each record is locked for one worker. See QueueService.
+	GroupKind_GROUP_KIND_QUEUE GroupKind = 2
+)
+
+// Enum value maps for GroupKind.
+var (
+	GroupKind_name = map[int32]string{
+		0: "GROUP_KIND_UNSPECIFIED",
+		1: "GROUP_KIND_CONSUMER",
+		2: "GROUP_KIND_QUEUE",
+	}
+	GroupKind_value = map[string]int32{
+		"GROUP_KIND_UNSPECIFIED": 0,
+		"GROUP_KIND_CONSUMER":    1,
+		"GROUP_KIND_QUEUE":       2,
+	}
+)
+
+func (x GroupKind) Enum() *GroupKind {
+	p := new(GroupKind)
+	*p = x
+	return p
+}
+
+func (x GroupKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (GroupKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_group_proto_enumTypes[2].Descriptor()
+}
+
+func (GroupKind) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_group_proto_enumTypes[2]
+}
+
+func (x GroupKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use GroupKind.Descriptor instead.
+func (GroupKind) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
 // The topics that a member wants to read.
 type GroupSubscription struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3027,7 +3080,9 @@ type ListGroupsRequest struct {
 	// The number of groups on a page. 0: all groups.
 	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous page; empty for the first page.
-	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// The kinds of groups to list; empty: only consumer groups.
+	Kinds         []GroupKind `protobuf:"varint,7,rep,packed,name=kinds,proto3,enum=thalweg.v1.GroupKind" json:"kinds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3104,6 +3159,13 @@ func (x *ListGroupsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListGroupsRequest) GetKinds() []GroupKind {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
 // The groups.
 type ListGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3178,7 +3240,9 @@ type ListedGroup struct {
 	// The number of members.
 	Members uint32 `protobuf:"varint,3,opt,name=members,proto3" json:"members,omitempty"`
 	// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
-	ProtocolType  string `protobuf:"bytes,4,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	ProtocolType string `protobuf:"bytes,4,opt,name=protocol_type,json=protocolType,proto3" json:"protocol_type,omitempty"`
+	// Set for a queue.
+	Kind          GroupKind `protobuf:"varint,5,opt,name=kind,proto3,enum=thalweg.v1.GroupKind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3239,6 +3303,13 @@ func (x *ListedGroup) GetProtocolType() string {
 		return x.ProtocolType
 	}
 	return ""
+}
+
+func (x *ListedGroup) GetKind() GroupKind {
+	if x != nil {
+		return x.Kind
+	}
+	return GroupKind_GROUP_KIND_UNSPECIFIED
 }
 
 // The groups to describe.
@@ -4068,7 +4139,10 @@ type ResetOffsetsRequest struct {
 	//	*ResetOffsetsRequest_Offsets
 	To isResetOffsetsRequest_To `protobuf_oneof:"to"`
 	// Only return the new offsets; change nothing.
-	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The kind of the group. Default: that of the existing group, or a consumer group. A queue forgets what it knows of
+	// the partitions, and delivers all records from the new offsets on.
+	Kind          GroupKind `protobuf:"varint,8,opt,name=kind,proto3,enum=thalweg.v1.GroupKind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4165,6 +4239,13 @@ func (x *ResetOffsetsRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *ResetOffsetsRequest) GetKind() GroupKind {
+	if x != nil {
+		return x.Kind
+	}
+	return GroupKind_GROUP_KIND_UNSPECIFIED
 }
 
 type isResetOffsetsRequest_To interface {
@@ -4696,7 +4777,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\fleader_epoch\x18\x04 \x01(\x05H\x00R\vleaderEpoch\x88\x01\x01\x12\x1a\n" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12&\n" +
 	"\x0fcommitted_at_ms\x18\x06 \x01(\x03R\rcommittedAtMsB\x0f\n" +
-	"\r_leader_epoch\"\xdb\x01\n" +
+	"\r_leader_epoch\"\x88\x02\n" +
 	"\x11ListGroupsRequest\x12.\n" +
 	"\x06states\x18\x01 \x03(\x0e2\x16.thalweg.v1.GroupStateR\x06states\x12#\n" +
 	"\rallow_partial\x18\x02 \x01(\bR\fallowPartial\x12\x14\n" +
@@ -4705,16 +4786,18 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"idContains\x12\x1b\n" +
 	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x06 \x01(\tR\tpageToken\"\x94\x01\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x12+\n" +
+	"\x05kinds\x18\a \x03(\x0e2\x15.thalweg.v1.GroupKindR\x05kinds\"\x94\x01\n" +
 	"\x12ListGroupsResponse\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.thalweg.v1.ListedGroupR\x06groups\x12%\n" +
 	"\x0emissing_shards\x18\x02 \x03(\x05R\rmissingShards\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x95\x01\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xc0\x01\n" +
 	"\vListedGroup\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.thalweg.v1.GroupStateR\x05state\x12\x18\n" +
 	"\amembers\x18\x03 \x01(\rR\amembers\x12#\n" +
-	"\rprotocol_type\x18\x04 \x01(\tR\fprotocolType\"4\n" +
+	"\rprotocol_type\x18\x04 \x01(\tR\fprotocolType\x12)\n" +
+	"\x04kind\x18\x05 \x01(\x0e2\x15.thalweg.v1.GroupKindR\x04kind\"4\n" +
 	"\x15DescribeGroupsRequest\x12\x1b\n" +
 	"\tgroup_ids\x18\x01 \x03(\tR\bgroupIds\"I\n" +
 	"\x16DescribeGroupsResponse\x12/\n" +
@@ -4783,7 +4866,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06topics\"K\n" +
 	"\x15DeleteOffsetsResponse\x122\n" +
-	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.CommitResultR\aresults\"\xaf\x02\n" +
+	"\aresults\x18\x01 \x03(\v2\x18.thalweg.v1.CommitResultR\aresults\"\xda\x02\n" +
 	"\x13ResetOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06topics\x12>\n" +
@@ -4791,7 +4874,8 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03H\x00R\x06offset\x12\x1b\n" +
 	"\bshift_by\x18\x05 \x01(\x03H\x00R\ashiftBy\x122\n" +
 	"\aoffsets\x18\a \x01(\v2\x16.thalweg.v1.NewOffsetsH\x00R\aoffsets\x12\x17\n" +
-	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\x04\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12)\n" +
+	"\x04kind\x18\b \x01(\x0e2\x15.thalweg.v1.GroupKindR\x04kindB\x04\n" +
 	"\x02to\"=\n" +
 	"\n" +
 	"NewOffsets\x12/\n" +
@@ -4822,7 +4906,11 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\x11GROUP_STATE_EMPTY\x10\x01\x12\x19\n" +
 	"\x15GROUP_STATE_ASSIGNING\x10\x02\x12\x1b\n" +
 	"\x17GROUP_STATE_RECONCILING\x10\x03\x12\x16\n" +
-	"\x12GROUP_STATE_STABLE\x10\x042\xa5\a\n" +
+	"\x12GROUP_STATE_STABLE\x10\x04*V\n" +
+	"\tGroupKind\x12\x1a\n" +
+	"\x16GROUP_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13GROUP_KIND_CONSUMER\x10\x01\x12\x14\n" +
+	"\x10GROUP_KIND_QUEUE\x10\x022\xa5\a\n" +
 	"\fGroupService\x12L\n" +
 	"\tSubscribe\x12\x1c.thalweg.v1.SubscribeRequest\x1a\x1d.thalweg.v1.SubscribeResponse(\x010\x01\x129\n" +
 	"\x04Join\x12\x17.thalweg.v1.JoinRequest\x1a\x18.thalweg.v1.JoinResponse\x129\n" +
@@ -4851,176 +4939,180 @@ func file_thalweg_v1_group_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_group_proto_rawDescData
 }
 
-var file_thalweg_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_thalweg_v1_group_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_thalweg_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_thalweg_v1_group_proto_goTypes = []any{
 	(OffsetReset)(0),               // 0: thalweg.v1.OffsetReset
 	(GroupState)(0),                // 1: thalweg.v1.GroupState
-	(*GroupSubscription)(nil),      // 2: thalweg.v1.GroupSubscription
-	(*MemberOptions)(nil),          // 3: thalweg.v1.MemberOptions
-	(*TopicPartitions)(nil),        // 4: thalweg.v1.TopicPartitions
-	(*SubscribeRequest)(nil),       // 5: thalweg.v1.SubscribeRequest
-	(*SubscribeStart)(nil),         // 6: thalweg.v1.SubscribeStart
-	(*SubscribeCommit)(nil),        // 7: thalweg.v1.SubscribeCommit
-	(*SubscribeRevoked)(nil),       // 8: thalweg.v1.SubscribeRevoked
-	(*SubscribeSeek)(nil),          // 9: thalweg.v1.SubscribeSeek
-	(*PartitionPosition)(nil),      // 10: thalweg.v1.PartitionPosition
-	(*SubscribePause)(nil),         // 11: thalweg.v1.SubscribePause
-	(*SubscribeResume)(nil),        // 12: thalweg.v1.SubscribeResume
-	(*SubscribeAlive)(nil),         // 13: thalweg.v1.SubscribeAlive
-	(*SubscribeResponse)(nil),      // 14: thalweg.v1.SubscribeResponse
-	(*SubscribeJoined)(nil),        // 15: thalweg.v1.SubscribeJoined
-	(*SubscribeAssigned)(nil),      // 16: thalweg.v1.SubscribeAssigned
-	(*AssignedPartition)(nil),      // 17: thalweg.v1.AssignedPartition
-	(*SubscribeRevoke)(nil),        // 18: thalweg.v1.SubscribeRevoke
-	(*SubscribeLost)(nil),          // 19: thalweg.v1.SubscribeLost
-	(*SubscribeCommitted)(nil),     // 20: thalweg.v1.SubscribeCommitted
-	(*SubscribeHeartbeat)(nil),     // 21: thalweg.v1.SubscribeHeartbeat
-	(*JoinRequest)(nil),            // 22: thalweg.v1.JoinRequest
-	(*JoinResponse)(nil),           // 23: thalweg.v1.JoinResponse
-	(*PollRequest)(nil),            // 24: thalweg.v1.PollRequest
-	(*PollResponse)(nil),           // 25: thalweg.v1.PollResponse
-	(*HeartbeatRequest)(nil),       // 26: thalweg.v1.HeartbeatRequest
-	(*AssignedPartitions)(nil),     // 27: thalweg.v1.AssignedPartitions
-	(*HeartbeatResponse)(nil),      // 28: thalweg.v1.HeartbeatResponse
-	(*LeaveRequest)(nil),           // 29: thalweg.v1.LeaveRequest
-	(*LeaveResponse)(nil),          // 30: thalweg.v1.LeaveResponse
-	(*OffsetToCommit)(nil),         // 31: thalweg.v1.OffsetToCommit
-	(*CommitOffsetsRequest)(nil),   // 32: thalweg.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),  // 33: thalweg.v1.CommitOffsetsResponse
-	(*CommitResult)(nil),           // 34: thalweg.v1.CommitResult
-	(*FetchOffsetsRequest)(nil),    // 35: thalweg.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),   // 36: thalweg.v1.FetchOffsetsResponse
-	(*CommittedOffset)(nil),        // 37: thalweg.v1.CommittedOffset
-	(*ListGroupsRequest)(nil),      // 38: thalweg.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),     // 39: thalweg.v1.ListGroupsResponse
-	(*ListedGroup)(nil),            // 40: thalweg.v1.ListedGroup
-	(*DescribeGroupsRequest)(nil),  // 41: thalweg.v1.DescribeGroupsRequest
-	(*DescribeGroupsResponse)(nil), // 42: thalweg.v1.DescribeGroupsResponse
-	(*GroupResult)(nil),            // 43: thalweg.v1.GroupResult
-	(*GroupDescription)(nil),       // 44: thalweg.v1.GroupDescription
-	(*UncommittedPartitions)(nil),  // 45: thalweg.v1.UncommittedPartitions
-	(*GroupMember)(nil),            // 46: thalweg.v1.GroupMember
-	(*GroupPartition)(nil),         // 47: thalweg.v1.GroupPartition
-	(*DeleteGroupsRequest)(nil),    // 48: thalweg.v1.DeleteGroupsRequest
-	(*DeleteGroupsResponse)(nil),   // 49: thalweg.v1.DeleteGroupsResponse
-	(*DeleteOffsetsRequest)(nil),   // 50: thalweg.v1.DeleteOffsetsRequest
-	(*DeleteOffsetsResponse)(nil),  // 51: thalweg.v1.DeleteOffsetsResponse
-	(*ResetOffsetsRequest)(nil),    // 52: thalweg.v1.ResetOffsetsRequest
-	(*NewOffsets)(nil),             // 53: thalweg.v1.NewOffsets
-	(*NewOffset)(nil),              // 54: thalweg.v1.NewOffset
-	(*ResetOffsetsResponse)(nil),   // 55: thalweg.v1.ResetOffsetsResponse
-	(*ResetResult)(nil),            // 56: thalweg.v1.ResetResult
-	(RecordFormat)(0),              // 57: thalweg.v1.RecordFormat
-	(IsolationLevel)(0),            // 58: thalweg.v1.IsolationLevel
-	(*FetchStreamCredit)(nil),      // 59: thalweg.v1.FetchStreamCredit
-	(*PartitionData)(nil),          // 60: thalweg.v1.PartitionData
-	(*Error)(nil),                  // 61: thalweg.v1.Error
-	(*SkippedRecords)(nil),         // 62: thalweg.v1.SkippedRecords
-	(*ListOffsetsPartition)(nil),   // 63: thalweg.v1.ListOffsetsPartition
+	(GroupKind)(0),                 // 2: thalweg.v1.GroupKind
+	(*GroupSubscription)(nil),      // 3: thalweg.v1.GroupSubscription
+	(*MemberOptions)(nil),          // 4: thalweg.v1.MemberOptions
+	(*TopicPartitions)(nil),        // 5: thalweg.v1.TopicPartitions
+	(*SubscribeRequest)(nil),       // 6: thalweg.v1.SubscribeRequest
+	(*SubscribeStart)(nil),         // 7: thalweg.v1.SubscribeStart
+	(*SubscribeCommit)(nil),        // 8: thalweg.v1.SubscribeCommit
+	(*SubscribeRevoked)(nil),       // 9: thalweg.v1.SubscribeRevoked
+	(*SubscribeSeek)(nil),          // 10: thalweg.v1.SubscribeSeek
+	(*PartitionPosition)(nil),      // 11: thalweg.v1.PartitionPosition
+	(*SubscribePause)(nil),         // 12: thalweg.v1.SubscribePause
+	(*SubscribeResume)(nil),        // 13: thalweg.v1.SubscribeResume
+	(*SubscribeAlive)(nil),         // 14: thalweg.v1.SubscribeAlive
+	(*SubscribeResponse)(nil),      // 15: thalweg.v1.SubscribeResponse
+	(*SubscribeJoined)(nil),        // 16: thalweg.v1.SubscribeJoined
+	(*SubscribeAssigned)(nil),      // 17: thalweg.v1.SubscribeAssigned
+	(*AssignedPartition)(nil),      // 18: thalweg.v1.AssignedPartition
+	(*SubscribeRevoke)(nil),        // 19: thalweg.v1.SubscribeRevoke
+	(*SubscribeLost)(nil),          // 20: thalweg.v1.SubscribeLost
+	(*SubscribeCommitted)(nil),     // 21: thalweg.v1.SubscribeCommitted
+	(*SubscribeHeartbeat)(nil),     // 22: thalweg.v1.SubscribeHeartbeat
+	(*JoinRequest)(nil),            // 23: thalweg.v1.JoinRequest
+	(*JoinResponse)(nil),           // 24: thalweg.v1.JoinResponse
+	(*PollRequest)(nil),            // 25: thalweg.v1.PollRequest
+	(*PollResponse)(nil),           // 26: thalweg.v1.PollResponse
+	(*HeartbeatRequest)(nil),       // 27: thalweg.v1.HeartbeatRequest
+	(*AssignedPartitions)(nil),     // 28: thalweg.v1.AssignedPartitions
+	(*HeartbeatResponse)(nil),      // 29: thalweg.v1.HeartbeatResponse
+	(*LeaveRequest)(nil),           // 30: thalweg.v1.LeaveRequest
+	(*LeaveResponse)(nil),          // 31: thalweg.v1.LeaveResponse
+	(*OffsetToCommit)(nil),         // 32: thalweg.v1.OffsetToCommit
+	(*CommitOffsetsRequest)(nil),   // 33: thalweg.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),  // 34: thalweg.v1.CommitOffsetsResponse
+	(*CommitResult)(nil),           // 35: thalweg.v1.CommitResult
+	(*FetchOffsetsRequest)(nil),    // 36: thalweg.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),   // 37: thalweg.v1.FetchOffsetsResponse
+	(*CommittedOffset)(nil),        // 38: thalweg.v1.CommittedOffset
+	(*ListGroupsRequest)(nil),      // 39: thalweg.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),     // 40: thalweg.v1.ListGroupsResponse
+	(*ListedGroup)(nil),            // 41: thalweg.v1.ListedGroup
+	(*DescribeGroupsRequest)(nil),  // 42: thalweg.v1.DescribeGroupsRequest
+	(*DescribeGroupsResponse)(nil), // 43: thalweg.v1.DescribeGroupsResponse
+	(*GroupResult)(nil),            // 44: thalweg.v1.GroupResult
+	(*GroupDescription)(nil),       // 45: thalweg.v1.GroupDescription
+	(*UncommittedPartitions)(nil),  // 46: thalweg.v1.UncommittedPartitions
+	(*GroupMember)(nil),            // 47: thalweg.v1.GroupMember
+	(*GroupPartition)(nil),         // 48: thalweg.v1.GroupPartition
+	(*DeleteGroupsRequest)(nil),    // 49: thalweg.v1.DeleteGroupsRequest
+	(*DeleteGroupsResponse)(nil),   // 50: thalweg.v1.DeleteGroupsResponse
+	(*DeleteOffsetsRequest)(nil),   // 51: thalweg.v1.DeleteOffsetsRequest
+	(*DeleteOffsetsResponse)(nil),  // 52: thalweg.v1.DeleteOffsetsResponse
+	(*ResetOffsetsRequest)(nil),    // 53: thalweg.v1.ResetOffsetsRequest
+	(*NewOffsets)(nil),             // 54: thalweg.v1.NewOffsets
+	(*NewOffset)(nil),              // 55: thalweg.v1.NewOffset
+	(*ResetOffsetsResponse)(nil),   // 56: thalweg.v1.ResetOffsetsResponse
+	(*ResetResult)(nil),            // 57: thalweg.v1.ResetResult
+	(RecordFormat)(0),              // 58: thalweg.v1.RecordFormat
+	(IsolationLevel)(0),            // 59: thalweg.v1.IsolationLevel
+	(*FetchStreamCredit)(nil),      // 60: thalweg.v1.FetchStreamCredit
+	(*PartitionData)(nil),          // 61: thalweg.v1.PartitionData
+	(*Error)(nil),                  // 62: thalweg.v1.Error
+	(*SkippedRecords)(nil),         // 63: thalweg.v1.SkippedRecords
+	(*ListOffsetsPartition)(nil),   // 64: thalweg.v1.ListOffsetsPartition
 }
 var file_thalweg_v1_group_proto_depIdxs = []int32{
-	2,  // 0: thalweg.v1.MemberOptions.subscription:type_name -> thalweg.v1.GroupSubscription
+	3,  // 0: thalweg.v1.MemberOptions.subscription:type_name -> thalweg.v1.GroupSubscription
 	0,  // 1: thalweg.v1.MemberOptions.offset_reset:type_name -> thalweg.v1.OffsetReset
-	57, // 2: thalweg.v1.MemberOptions.format:type_name -> thalweg.v1.RecordFormat
-	58, // 3: thalweg.v1.MemberOptions.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	6,  // 4: thalweg.v1.SubscribeRequest.start:type_name -> thalweg.v1.SubscribeStart
-	59, // 5: thalweg.v1.SubscribeRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
-	7,  // 6: thalweg.v1.SubscribeRequest.commit:type_name -> thalweg.v1.SubscribeCommit
-	8,  // 7: thalweg.v1.SubscribeRequest.revoked:type_name -> thalweg.v1.SubscribeRevoked
-	9,  // 8: thalweg.v1.SubscribeRequest.seek:type_name -> thalweg.v1.SubscribeSeek
-	11, // 9: thalweg.v1.SubscribeRequest.pause:type_name -> thalweg.v1.SubscribePause
-	12, // 10: thalweg.v1.SubscribeRequest.resume:type_name -> thalweg.v1.SubscribeResume
-	2,  // 11: thalweg.v1.SubscribeRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	13, // 12: thalweg.v1.SubscribeRequest.alive:type_name -> thalweg.v1.SubscribeAlive
-	3,  // 13: thalweg.v1.SubscribeStart.options:type_name -> thalweg.v1.MemberOptions
-	31, // 14: thalweg.v1.SubscribeCommit.offsets:type_name -> thalweg.v1.OffsetToCommit
-	10, // 15: thalweg.v1.SubscribeSeek.positions:type_name -> thalweg.v1.PartitionPosition
-	4,  // 16: thalweg.v1.SubscribePause.partitions:type_name -> thalweg.v1.TopicPartitions
-	4,  // 17: thalweg.v1.SubscribeResume.partitions:type_name -> thalweg.v1.TopicPartitions
-	15, // 18: thalweg.v1.SubscribeResponse.joined:type_name -> thalweg.v1.SubscribeJoined
-	16, // 19: thalweg.v1.SubscribeResponse.assigned:type_name -> thalweg.v1.SubscribeAssigned
-	18, // 20: thalweg.v1.SubscribeResponse.revoke:type_name -> thalweg.v1.SubscribeRevoke
-	19, // 21: thalweg.v1.SubscribeResponse.lost:type_name -> thalweg.v1.SubscribeLost
-	60, // 22: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
-	20, // 23: thalweg.v1.SubscribeResponse.committed:type_name -> thalweg.v1.SubscribeCommitted
-	21, // 24: thalweg.v1.SubscribeResponse.heartbeat:type_name -> thalweg.v1.SubscribeHeartbeat
-	17, // 25: thalweg.v1.SubscribeAssigned.partitions:type_name -> thalweg.v1.AssignedPartition
-	4,  // 26: thalweg.v1.SubscribeRevoke.partitions:type_name -> thalweg.v1.TopicPartitions
-	4,  // 27: thalweg.v1.SubscribeLost.partitions:type_name -> thalweg.v1.TopicPartitions
-	61, // 28: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
-	34, // 29: thalweg.v1.SubscribeCommitted.failures:type_name -> thalweg.v1.CommitResult
-	61, // 30: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
-	62, // 31: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
-	3,  // 32: thalweg.v1.JoinRequest.options:type_name -> thalweg.v1.MemberOptions
-	10, // 33: thalweg.v1.PollRequest.seek:type_name -> thalweg.v1.PartitionPosition
-	4,  // 34: thalweg.v1.PollRequest.paused:type_name -> thalweg.v1.TopicPartitions
-	2,  // 35: thalweg.v1.PollRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	60, // 36: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
-	4,  // 37: thalweg.v1.PollResponse.assigned:type_name -> thalweg.v1.TopicPartitions
-	4,  // 38: thalweg.v1.PollResponse.revoking:type_name -> thalweg.v1.TopicPartitions
-	4,  // 39: thalweg.v1.PollResponse.lost:type_name -> thalweg.v1.TopicPartitions
-	62, // 40: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
-	2,  // 41: thalweg.v1.HeartbeatRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	27, // 42: thalweg.v1.HeartbeatRequest.has:type_name -> thalweg.v1.AssignedPartitions
-	4,  // 43: thalweg.v1.AssignedPartitions.topics:type_name -> thalweg.v1.TopicPartitions
-	27, // 44: thalweg.v1.HeartbeatResponse.assignment:type_name -> thalweg.v1.AssignedPartitions
-	31, // 45: thalweg.v1.CommitOffsetsRequest.offsets:type_name -> thalweg.v1.OffsetToCommit
-	34, // 46: thalweg.v1.CommitOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	61, // 47: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
-	4,  // 48: thalweg.v1.FetchOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	37, // 49: thalweg.v1.FetchOffsetsResponse.offsets:type_name -> thalweg.v1.CommittedOffset
+	58, // 2: thalweg.v1.MemberOptions.format:type_name -> thalweg.v1.RecordFormat
+	59, // 3: thalweg.v1.MemberOptions.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	7,  // 4: thalweg.v1.SubscribeRequest.start:type_name -> thalweg.v1.SubscribeStart
+	60, // 5: thalweg.v1.SubscribeRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
+	8,  // 6: thalweg.v1.SubscribeRequest.commit:type_name -> thalweg.v1.SubscribeCommit
+	9,  // 7: thalweg.v1.SubscribeRequest.revoked:type_name -> thalweg.v1.SubscribeRevoked
+	10, // 8: thalweg.v1.SubscribeRequest.seek:type_name -> thalweg.v1.SubscribeSeek
+	12, // 9: thalweg.v1.SubscribeRequest.pause:type_name -> thalweg.v1.SubscribePause
+	13, // 10: thalweg.v1.SubscribeRequest.resume:type_name -> thalweg.v1.SubscribeResume
+	3,  // 11: thalweg.v1.SubscribeRequest.subscription:type_name -> thalweg.v1.GroupSubscription
+	14, // 12: thalweg.v1.SubscribeRequest.alive:type_name -> thalweg.v1.SubscribeAlive
+	4,  // 13: thalweg.v1.SubscribeStart.options:type_name -> thalweg.v1.MemberOptions
+	32, // 14: thalweg.v1.SubscribeCommit.offsets:type_name -> thalweg.v1.OffsetToCommit
+	11, // 15: thalweg.v1.SubscribeSeek.positions:type_name -> thalweg.v1.PartitionPosition
+	5,  // 16: thalweg.v1.SubscribePause.partitions:type_name -> thalweg.v1.TopicPartitions
+	5,  // 17: thalweg.v1.SubscribeResume.partitions:type_name -> thalweg.v1.TopicPartitions
+	16, // 18: thalweg.v1.SubscribeResponse.joined:type_name -> thalweg.v1.SubscribeJoined
+	17, // 19: thalweg.v1.SubscribeResponse.assigned:type_name -> thalweg.v1.SubscribeAssigned
+	19, // 20: thalweg.v1.SubscribeResponse.revoke:type_name -> thalweg.v1.SubscribeRevoke
+	20, // 21: thalweg.v1.SubscribeResponse.lost:type_name -> thalweg.v1.SubscribeLost
+	61, // 22: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
+	21, // 23: thalweg.v1.SubscribeResponse.committed:type_name -> thalweg.v1.SubscribeCommitted
+	22, // 24: thalweg.v1.SubscribeResponse.heartbeat:type_name -> thalweg.v1.SubscribeHeartbeat
+	18, // 25: thalweg.v1.SubscribeAssigned.partitions:type_name -> thalweg.v1.AssignedPartition
+	5,  // 26: thalweg.v1.SubscribeRevoke.partitions:type_name -> thalweg.v1.TopicPartitions
+	5,  // 27: thalweg.v1.SubscribeLost.partitions:type_name -> thalweg.v1.TopicPartitions
+	62, // 28: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
+	35, // 29: thalweg.v1.SubscribeCommitted.failures:type_name -> thalweg.v1.CommitResult
+	62, // 30: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
+	63, // 31: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
+	4,  // 32: thalweg.v1.JoinRequest.options:type_name -> thalweg.v1.MemberOptions
+	11, // 33: thalweg.v1.PollRequest.seek:type_name -> thalweg.v1.PartitionPosition
+	5,  // 34: thalweg.v1.PollRequest.paused:type_name -> thalweg.v1.TopicPartitions
+	3,  // 35: thalweg.v1.PollRequest.subscription:type_name -> thalweg.v1.GroupSubscription
+	61, // 36: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
+	5,  // 37: thalweg.v1.PollResponse.assigned:type_name -> thalweg.v1.TopicPartitions
+	5,  // 38: thalweg.v1.PollResponse.revoking:type_name -> thalweg.v1.TopicPartitions
+	5,  // 39: thalweg.v1.PollResponse.lost:type_name -> thalweg.v1.TopicPartitions
+	63, // 40: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	3,  // 41: thalweg.v1.HeartbeatRequest.subscription:type_name -> thalweg.v1.GroupSubscription
+	28, // 42: thalweg.v1.HeartbeatRequest.has:type_name -> thalweg.v1.AssignedPartitions
+	5,  // 43: thalweg.v1.AssignedPartitions.topics:type_name -> thalweg.v1.TopicPartitions
+	28, // 44: thalweg.v1.HeartbeatResponse.assignment:type_name -> thalweg.v1.AssignedPartitions
+	32, // 45: thalweg.v1.CommitOffsetsRequest.offsets:type_name -> thalweg.v1.OffsetToCommit
+	35, // 46: thalweg.v1.CommitOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
+	62, // 47: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
+	5,  // 48: thalweg.v1.FetchOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	38, // 49: thalweg.v1.FetchOffsetsResponse.offsets:type_name -> thalweg.v1.CommittedOffset
 	1,  // 50: thalweg.v1.ListGroupsRequest.states:type_name -> thalweg.v1.GroupState
-	40, // 51: thalweg.v1.ListGroupsResponse.groups:type_name -> thalweg.v1.ListedGroup
-	1,  // 52: thalweg.v1.ListedGroup.state:type_name -> thalweg.v1.GroupState
-	43, // 53: thalweg.v1.DescribeGroupsResponse.groups:type_name -> thalweg.v1.GroupResult
-	44, // 54: thalweg.v1.GroupResult.group:type_name -> thalweg.v1.GroupDescription
-	61, // 55: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
-	1,  // 56: thalweg.v1.GroupDescription.state:type_name -> thalweg.v1.GroupState
-	46, // 57: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
-	47, // 58: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
-	45, // 59: thalweg.v1.GroupDescription.uncommitted:type_name -> thalweg.v1.UncommittedPartitions
-	2,  // 60: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
-	4,  // 61: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
-	4,  // 62: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
-	43, // 63: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
-	4,  // 64: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	34, // 65: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	4,  // 66: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	63, // 67: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
-	53, // 68: thalweg.v1.ResetOffsetsRequest.offsets:type_name -> thalweg.v1.NewOffsets
-	54, // 69: thalweg.v1.NewOffsets.offsets:type_name -> thalweg.v1.NewOffset
-	56, // 70: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
-	61, // 71: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
-	5,  // 72: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
-	22, // 73: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
-	24, // 74: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
-	26, // 75: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
-	29, // 76: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
-	32, // 77: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
-	35, // 78: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
-	38, // 79: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	41, // 80: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
-	48, // 81: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
-	50, // 82: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
-	52, // 83: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
-	14, // 84: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
-	23, // 85: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
-	25, // 86: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
-	28, // 87: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
-	30, // 88: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
-	33, // 89: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
-	36, // 90: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
-	39, // 91: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	42, // 92: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
-	49, // 93: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
-	51, // 94: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
-	55, // 95: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
-	84, // [84:96] is the sub-list for method output_type
-	72, // [72:84] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	2,  // 51: thalweg.v1.ListGroupsRequest.kinds:type_name -> thalweg.v1.GroupKind
+	41, // 52: thalweg.v1.ListGroupsResponse.groups:type_name -> thalweg.v1.ListedGroup
+	1,  // 53: thalweg.v1.ListedGroup.state:type_name -> thalweg.v1.GroupState
+	2,  // 54: thalweg.v1.ListedGroup.kind:type_name -> thalweg.v1.GroupKind
+	44, // 55: thalweg.v1.DescribeGroupsResponse.groups:type_name -> thalweg.v1.GroupResult
+	45, // 56: thalweg.v1.GroupResult.group:type_name -> thalweg.v1.GroupDescription
+	62, // 57: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
+	1,  // 58: thalweg.v1.GroupDescription.state:type_name -> thalweg.v1.GroupState
+	47, // 59: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
+	48, // 60: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
+	46, // 61: thalweg.v1.GroupDescription.uncommitted:type_name -> thalweg.v1.UncommittedPartitions
+	3,  // 62: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
+	5,  // 63: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
+	5,  // 64: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
+	44, // 65: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
+	5,  // 66: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	35, // 67: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
+	5,  // 68: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	64, // 69: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
+	54, // 70: thalweg.v1.ResetOffsetsRequest.offsets:type_name -> thalweg.v1.NewOffsets
+	2,  // 71: thalweg.v1.ResetOffsetsRequest.kind:type_name -> thalweg.v1.GroupKind
+	55, // 72: thalweg.v1.NewOffsets.offsets:type_name -> thalweg.v1.NewOffset
+	57, // 73: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
+	62, // 74: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
+	6,  // 75: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
+	23, // 76: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
+	25, // 77: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
+	27, // 78: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
+	30, // 79: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
+	33, // 80: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
+	36, // 81: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
+	39, // 82: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	42, // 83: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
+	49, // 84: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
+	51, // 85: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
+	53, // 86: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
+	15, // 87: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
+	24, // 88: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
+	26, // 89: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
+	29, // 90: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
+	31, // 91: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
+	34, // 92: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
+	37, // 93: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
+	40, // 94: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	43, // 95: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
+	50, // 96: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
+	52, // 97: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
+	56, // 98: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
+	87, // [87:99] is the sub-list for method output_type
+	75, // [75:87] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_group_proto_init() }
@@ -5075,7 +5167,7 @@ func file_thalweg_v1_group_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_group_proto_rawDesc), len(file_thalweg_v1_group_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,

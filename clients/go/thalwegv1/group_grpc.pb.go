@@ -95,11 +95,11 @@ type GroupServiceClient interface {
 	// Errors: INVALID_REQUEST (the descriptions together exceed 64 MiB: name fewer groups). Errors of single
 	// groups: UNKNOWN_GROUP, THROTTLED.
 	DescribeGroups(ctx context.Context, in *DescribeGroupsRequest, opts ...grpc.CallOption) (*DescribeGroupsResponse, error)
-	// Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
+	// Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
 	// UNSTABLE_OFFSETS (offsets are part of an open transaction).
 	DeleteGroups(ctx context.Context, in *DeleteGroupsRequest, opts ...grpc.CallOption) (*DeleteGroupsResponse, error)
 	// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
-	// nothing is deleted.
+	// nothing is deleted. A queue forgets the named topics as a whole.
 	// Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY, UNSTABLE_OFFSETS.
 	DeleteOffsets(ctx context.Context, in *DeleteOffsetsRequest, opts ...grpc.CallOption) (*DeleteOffsetsResponse, error)
 	// Changes the committed offsets of a group without members, or only shows the new offsets.
@@ -301,11 +301,11 @@ type GroupServiceServer interface {
 	// Errors: INVALID_REQUEST (the descriptions together exceed 64 MiB: name fewer groups). Errors of single
 	// groups: UNKNOWN_GROUP, THROTTLED.
 	DescribeGroups(context.Context, *DescribeGroupsRequest) (*DescribeGroupsResponse, error)
-	// Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
+	// Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
 	// UNSTABLE_OFFSETS (offsets are part of an open transaction).
 	DeleteGroups(context.Context, *DeleteGroupsRequest) (*DeleteGroupsResponse, error)
 	// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
-	// nothing is deleted.
+	// nothing is deleted. A queue forgets the named topics as a whole.
 	// Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY, UNSTABLE_OFFSETS.
 	DeleteOffsets(context.Context, *DeleteOffsetsRequest) (*DeleteOffsetsResponse, error)
 	// Changes the committed offsets of a group without members, or only shows the new offsets.

@@ -25,11 +25,13 @@ const FILES: &[&str] = &[
     "thalweg/v1/admin.proto",
     "thalweg/v1/cluster.proto",
     "thalweg/v1/group.proto",
+    "thalweg/v1/queue.proto",
     "thalweg/v1/transaction.proto",
     "thalweg/internal/v1/controller.proto",
     "thalweg/internal/v1/classic.proto",
     "thalweg/internal/v1/coordinator.proto",
     "thalweg/internal/v1/group_log.proto",
+    "thalweg/internal/v1/queue.proto",
     "thalweg/internal/v1/raft.proto",
     "thalweg/internal/v1/replication.proto",
     "thalweg/internal/v1/transaction.proto",
@@ -68,6 +70,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         // Boxed, because few errors have these fields, but every possible error needs memory for them.
         .boxed("thalweg.v1.Error.offset_range")
         .boxed("thalweg.v1.Error.coordinator")
+        .boxed("thalweg.internal.v1.GroupReply.reply.queue")
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;

@@ -4,6 +4,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::AlterConfigsRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterRolesRequest>() { const FIELDS: &[Field] = &[counted(1, "add", &[]), counted(2, "remove", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreatePartitionsRequest>() { const FIELDS: &[Field] = &[counted(3, "assignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreateTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::DeleteGroupsRequest>() { const FIELDS: &[Field] = &[counted(1, "group_ids", &[])]; return FIELDS; }
@@ -29,13 +30,16 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::ProduceRequest>() { const FIELDS: &[Field] = &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ProduceStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ReassignPartitionsRequest>() { const FIELDS: &[Field] = &[counted(1, "reassignments", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::ReceiveRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RemoveAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ResetOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[]), inside(7, &[counted(1, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreSetAsideRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreStoredTopicRequest>() { const FIELDS: &[Field] = &[counted(5, "configs", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::SearchRequest>() { const FIELDS: &[Field] = &[counted(3, "ranges", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::SettleRequest>() { const FIELDS: &[Field] = &[counted(2, "settlements", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::SubscribeRequest>() { const FIELDS: &[Field] = &[inside(1, &[inside(1, &[inside(4, &[counted(1, "topics", &[])])])]), inside(3, &[counted(2, "offsets", &[])]), inside(5, &[counted(1, "positions", &[])]), inside(6, &[counted(1, "partitions", &[])]), inside(7, &[counted(1, "partitions", &[])]), inside(8, &[counted(1, "topics", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::TailRequest>() { const FIELDS: &[Field] = &[inside(9, &[counted(1, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::WatchMetadataRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::WorkRequest>() { const FIELDS: &[Field] = &[inside(1, &[counted(2, "topics", &[])]), counted(3, "settlements", &[])]; return FIELDS; }
     &[]
 }

@@ -2633,6 +2633,741 @@ impl ClassicRefusal {
         }
     }
 }
+/// A partition of a topic that is known by its name and its id.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuedPartition {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition.
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+}
+/// The part of a log to scan.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScanRequest {
+    /// The partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<QueuedPartition>,
+    /// See thalweg.v1.FetchPartition.last_leader_epoch.
+    #[prost(int32, optional, tag = "4")]
+    pub last_leader_epoch: ::core::option::Option<i32>,
+    /// Whether records of open and aborted transactions are left out.
+    #[prost(bool, tag = "5")]
+    pub is_read_committed: bool,
+    /// Whether the answer has the hashes of the keys.
+    #[prost(bool, tag = "6")]
+    pub with_keys: bool,
+    /// The scan ends after about this many records. 0: it only checks the offset.
+    #[prost(uint32, tag = "7")]
+    pub max_records: u32,
+    /// How long to wait for records, in milliseconds.
+    #[prost(uint32, tag = "8")]
+    pub max_wait_ms: u32,
+    /// Where to begin.
+    #[prost(oneof = "scan_request::From", tags = "2, 3")]
+    pub from: ::core::option::Option<scan_request::From>,
+}
+/// Nested message and enum types in `ScanRequest`.
+pub mod scan_request {
+    /// Where to begin.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum From {
+        /// At this offset.
+        #[prost(int64, tag = "2")]
+        Offset(i64),
+        /// At the first record with this timestamp or a later one, else at the end. The answer has no records.
+        #[prost(int64, tag = "3")]
+        TimestampMs(i64),
+    }
+}
+/// What a scan has found.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScanResponse {
+    /// The records, in order. Offsets between them have no record for the queue.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<ScannedRecords>,
+    /// Where the next scan begins. If it is below the request's offset, the log has lost the records from here on.
+    #[prost(int64, tag = "2")]
+    pub next_offset: i64,
+    /// The leader epoch of the record before `next_offset`, if it is known.
+    #[prost(int32, optional, tag = "3")]
+    pub last_leader_epoch: ::core::option::Option<i32>,
+    /// The first offset that still exists, if it is known. Otherwise 0.
+    #[prost(int64, tag = "4")]
+    pub log_start_offset: i64,
+    /// Whether there was nothing to read after `next_offset`.
+    #[prost(bool, tag = "5")]
+    pub is_at_end: bool,
+}
+/// Records with consecutive offsets, and with one key if keys are wanted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScannedRecords {
+    /// The offset of the first record.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The number of records.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    /// The estimated size of one record, in bytes.
+    #[prost(uint32, tag = "3")]
+    pub record_bytes: u32,
+    /// The timestamp of the first record, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub timestamp_ms: i64,
+    /// The hash of the key. Absent: the records have no key, or keys are not wanted.
+    #[prost(fixed32, optional, tag = "5")]
+    pub key_hash: ::core::option::Option<u32>,
+}
+/// Dead records to copy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyDeadLettersRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The partition of the records.
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<QueuedPartition>,
+    /// The dead-letter topic.
+    #[prost(string, tag = "3")]
+    pub dead_letter_topic: ::prost::alloc::string::String,
+    /// The records, in order. Their topic and partition are not set.
+    #[prost(message, repeated, tag = "4")]
+    pub ranges: ::prost::alloc::vec::Vec<super::super::v1::DeadRecords>,
+}
+/// The result of a copy.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyDeadLettersResponse {
+    /// The records below this offset are copied. The others are not.
+    #[prost(int64, tag = "1")]
+    pub next_offset: i64,
+}
+/// A call about a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueCall {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Above 0 if an earlier attempt of this call may have been executed. It grows with each such attempt.
+    #[prost(uint32, tag = "2")]
+    pub earlier_attempts: u32,
+    /// The step.
+    #[prost(oneof = "queue_call::Step", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    pub step: ::core::option::Option<queue_call::Step>,
+}
+/// Nested message and enum types in `QueueCall`.
+pub mod queue_call {
+    /// The step.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Step {
+        /// Locks records. Held until there are some.
+        #[prost(message, tag = "10")]
+        Lock(super::LockRecords),
+        /// Settles locked records.
+        #[prost(message, tag = "11")]
+        Settle(super::SettleRecords),
+        /// Ends the locks of a session, or the membership of a worker.
+        #[prost(message, tag = "12")]
+        Leave(super::LeaveQueue),
+        /// Joins the queue, or stays in it.
+        #[prost(message, tag = "13")]
+        Heartbeat(super::QueueHeartbeat),
+        /// thalweg.v1.QueueService.ConfigureQueue.
+        #[prost(message, tag = "14")]
+        Configure(super::super::super::v1::ConfigureQueueRequest),
+        /// thalweg.v1.QueueService.DescribeQueue.
+        #[prost(message, tag = "15")]
+        Describe(super::super::super::v1::DescribeQueueRequest),
+        /// thalweg.v1.QueueService.ListDeadRecords.
+        #[prost(message, tag = "16")]
+        ListDead(super::super::super::v1::ListDeadRecordsRequest),
+        /// thalweg.v1.QueueService.RetryDeadRecords.
+        #[prost(message, tag = "17")]
+        RetryDead(super::super::super::v1::RetryDeadRecordsRequest),
+        /// Lets partitions start again at these offsets.
+        #[prost(message, tag = "18")]
+        Reset(super::super::super::v1::NewOffsets),
+    }
+}
+/// The owner of locks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockHolder {
+    /// The hash of the worker's id.
+    #[prost(fixed64, tag = "1")]
+    pub worker: u64,
+    /// A random number for the worker's stream, call or share session.
+    #[prost(fixed64, tag = "2")]
+    pub session: u64,
+}
+/// A request for locks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LockRecords {
+    /// The owner of the locks.
+    #[prost(message, optional, tag = "1")]
+    pub holder: ::core::option::Option<LockHolder>,
+    /// The topics by name. A topic without partitions stands for all of them.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<super::super::v1::TopicPartitions>,
+    /// The id of the locks, to which `earlier_attempts` is added. Its lowest 16 bits are 0.
+    #[prost(fixed64, tag = "3")]
+    pub lock_id: u64,
+    /// The most records.
+    #[prost(uint32, tag = "4")]
+    pub max_records: u32,
+    /// The most bytes, by the estimate of the scans.
+    #[prost(uint32, tag = "5")]
+    pub max_bytes: u32,
+    /// How long to wait for a record, in milliseconds.
+    #[prost(uint32, tag = "6")]
+    pub max_wait_ms: u32,
+    /// The duration of the locks, in milliseconds. Absent: the queue's setting.
+    #[prost(uint32, optional, tag = "7")]
+    pub lock_ms: ::core::option::Option<u32>,
+}
+/// Settlements.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRecords {
+    /// The settlements.
+    #[prost(message, repeated, tag = "1")]
+    pub settlements: ::prost::alloc::vec::Vec<super::super::v1::Settlement>,
+    /// If set, the settlements apply to the locks of this owner, whatever their ids.
+    #[prost(message, optional, tag = "2")]
+    pub holder: ::core::option::Option<LockHolder>,
+    /// If set, it takes the place of the settlements' outcomes.
+    #[prost(enumeration = "Undelivered", tag = "3")]
+    pub undelivered: i32,
+}
+/// What ends with a worker's session.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveQueue {
+    /// The worker that leaves the queue; empty: none.
+    #[prost(string, tag = "1")]
+    pub worker_id: ::prost::alloc::string::String,
+    /// The locks that end.
+    #[prost(oneof = "leave_queue::Locks", tags = "2, 3, 4, 5")]
+    pub locks: ::core::option::Option<leave_queue::Locks>,
+}
+/// Nested message and enum types in `LeaveQueue`.
+pub mod leave_queue {
+    /// The locks that end.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Locks {
+        /// The locks of this owner. Their deliveries do not count.
+        #[prost(message, tag = "2")]
+        Returned(super::LockHolder),
+        /// The locks of this owner, which has closed its session. Their deliveries count.
+        #[prost(message, tag = "3")]
+        Closed(super::LockHolder),
+        /// The same if the connection is gone. In a queue with order by key they stay, because the work may go on.
+        #[prost(message, tag = "4")]
+        Disconnected(super::LockHolder),
+        /// The locks of all attempts of a request with this lock_id. Nobody has got their records.
+        #[prost(fixed64, tag = "5")]
+        Abandoned(u64),
+    }
+}
+/// A sign of life of a worker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueHeartbeat {
+    /// The worker's id.
+    #[prost(string, tag = "1")]
+    pub worker_id: ::prost::alloc::string::String,
+    /// A name for the client, shown to people.
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// With Kafka's protocol: the member's epoch. 0 joins.
+    #[prost(int32, tag = "3")]
+    pub member_epoch: i32,
+    /// The topics that the worker reads.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether `topics` is set. Otherwise they stay as they are.
+    #[prost(bool, tag = "5")]
+    pub has_topics: bool,
+}
+/// The answer to a QueueCall. It has the fields of its step.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueueReply {
+    /// To lock: the locked records, by partition.
+    #[prost(message, repeated, tag = "1")]
+    pub locked: ::prost::alloc::vec::Vec<LockedRecords>,
+    /// To lock: the id of the locks.
+    #[prost(fixed64, tag = "2")]
+    pub lock_id: u64,
+    /// To lock and settle: the duration of the locks, in milliseconds.
+    #[prost(uint32, tag = "3")]
+    pub lock_ms: u32,
+    /// To lock: the queue's limit of deliveries.
+    #[prost(uint32, tag = "4")]
+    pub max_deliveries: u32,
+    /// To lock: if no record is locked because of a limit, a sentence about that limit.
+    #[prost(string, tag = "5")]
+    pub limit: ::prost::alloc::string::String,
+    /// To settle: the settlements that failed.
+    #[prost(message, repeated, tag = "6")]
+    pub failures: ::prost::alloc::vec::Vec<super::super::v1::SettleFailure>,
+    /// To a heartbeat over Kafka's protocol.
+    #[prost(message, optional, tag = "7")]
+    pub heartbeat: ::core::option::Option<super::super::v1::HeartbeatResponse>,
+    /// To configure and describe.
+    #[prost(message, optional, tag = "8")]
+    pub description: ::core::option::Option<super::super::v1::DescribeQueueResponse>,
+    /// To list_dead.
+    #[prost(message, optional, tag = "9")]
+    pub dead: ::core::option::Option<super::super::v1::ListDeadRecordsResponse>,
+    /// To retry_dead: the number of records.
+    #[prost(int64, tag = "10")]
+    pub retried: i64,
+}
+/// The locked records of one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LockedRecords {
+    /// The partition.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<QueuedPartition>,
+    /// The records, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<LockedRange>,
+    /// A number that changes when the offsets of the partition may mean other records.
+    #[prost(uint64, tag = "3")]
+    pub log_version: u64,
+}
+/// Locked records with consecutive offsets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockedRange {
+    /// The offset of the first record.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The offset after the last record.
+    #[prost(int64, tag = "2")]
+    pub end_offset: i64,
+    /// How often the records have been delivered, this time included.
+    #[prost(uint32, tag = "3")]
+    pub delivery_count: u32,
+    /// The estimated size of all records, in bytes.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+}
+/// Why locked records have not reached their worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Undelivered {
+    /// Not set: they were delivered.
+    Unspecified = 0,
+    /// The answer had no room for them. The delivery does not count.
+    NoRoom = 1,
+    /// They could not be read. The delivery does not count, and the partition pauses for a moment.
+    Unreadable = 2,
+    /// The log no longer has them.
+    Deleted = 3,
+}
+impl Undelivered {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "UNDELIVERED_UNSPECIFIED",
+            Self::NoRoom => "UNDELIVERED_NO_ROOM",
+            Self::Unreadable => "UNDELIVERED_UNREADABLE",
+            Self::Deleted => "UNDELIVERED_DELETED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "UNDELIVERED_UNSPECIFIED" => Some(Self::Unspecified),
+            "UNDELIVERED_NO_ROOM" => Some(Self::NoRoom),
+            "UNDELIVERED_UNREADABLE" => Some(Self::Unreadable),
+            "UNDELIVERED_DELETED" => Some(Self::Deleted),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queue_log_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The calls that a coordinator makes to a partition's leader for a queue. Coordinators read no records themselves.
+    #[derive(Debug, Clone)]
+    pub struct QueueLogServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueLogServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueLogServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueLogServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueLogServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Tells which records a partition has from an offset on.
+        pub async fn scan(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScanRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScanResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.QueueLogService/Scan",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.internal.v1.QueueLogService", "Scan"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Copies records to a dead-letter topic. Answers when the copies are durable.
+        pub async fn copy_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.QueueLogService/CopyDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.QueueLogService",
+                        "CopyDeadLetters",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_log_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueLogServiceServer.
+    #[async_trait]
+    pub trait QueueLogService: std::marker::Send + std::marker::Sync + 'static {
+        /// Tells which records a partition has from an offset on.
+        async fn scan(
+            &self,
+            request: tonic::Request<super::ScanRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScanResponse>, tonic::Status>;
+        /// Copies records to a dead-letter topic. Answers when the copies are durable.
+        async fn copy_dead_letters(
+            &self,
+            request: tonic::Request<super::CopyDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyDeadLettersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The calls that a coordinator makes to a partition's leader for a queue. Coordinators read no records themselves.
+    #[derive(Debug)]
+    pub struct QueueLogServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueLogServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueLogServiceServer<T>
+    where
+        T: QueueLogService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/thalweg.internal.v1.QueueLogService/Scan" => {
+                    #[allow(non_camel_case_types)]
+                    struct ScanSvc<T: QueueLogService>(pub Arc<T>);
+                    impl<
+                        T: QueueLogService,
+                    > tonic::server::UnaryService<super::ScanRequest> for ScanSvc<T> {
+                        type Response = super::ScanResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScanRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueLogService>::scan(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ScanSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.QueueLogService/CopyDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopyDeadLettersSvc<T: QueueLogService>(pub Arc<T>);
+                    impl<
+                        T: QueueLogService,
+                    > tonic::server::UnaryService<super::CopyDeadLettersRequest>
+                    for CopyDeadLettersSvc<T> {
+                        type Response = super::CopyDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CopyDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueLogService>::copy_dead_letters(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopyDeadLettersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueLogServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.internal.v1.QueueLogService";
+    impl<T> tonic::server::NamedService for QueueLogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The markers to write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteMarkersRequest {
@@ -3246,7 +3981,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -3312,6 +4047,9 @@ pub mod group_call {
         /// A step of a member with Kafka's classic protocol.
         #[prost(message, tag = "30")]
         Classic(super::ClassicCall),
+        /// A call about a queue.
+        #[prost(message, tag = "31")]
+        Queue(super::QueueCall),
     }
 }
 /// Cancels a call.
@@ -3347,7 +4085,7 @@ pub struct GroupReply {
     /// The answer.
     #[prost(
         oneof = "group_reply::Reply",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub reply: ::core::option::Option<group_reply::Reply>,
 }
@@ -3410,6 +4148,9 @@ pub mod group_reply {
         /// The answer to classic.
         #[prost(message, tag = "30")]
         Classic(super::ClassicReply),
+        /// The answer to queue.
+        #[prost(message, tag = "31")]
+        Queue(::prost::alloc::boxed::Box<super::QueueReply>),
     }
 }
 /// Generated client implementations.

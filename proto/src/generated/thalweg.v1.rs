@@ -2345,6 +2345,11 @@ pub enum ErrorCode {
     /// The leader changed or stopped before it acknowledged a write with ROUTING_ANY_BROKER. The write may or may
     /// not have happened. Status UNAVAILABLE. Retry; without `producer`, that can write the records twice.
     WriteInterrupted = 62,
+    /// A record of a queue is not locked for the caller: the lock has expired, or the record is settled. Status
+    /// FAILED_PRECONDITION.
+    LockLost = 63,
+    /// The id belongs to a queue and the call is for consumer groups, or the reverse. Status FAILED_PRECONDITION.
+    WrongGroupKind = 64,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2418,6 +2423,8 @@ impl ErrorCode {
             Self::PermissionDenied => "ERROR_CODE_PERMISSION_DENIED",
             Self::AccessChanged => "ERROR_CODE_ACCESS_CHANGED",
             Self::WriteInterrupted => "ERROR_CODE_WRITE_INTERRUPTED",
+            Self::LockLost => "ERROR_CODE_LOCK_LOST",
+            Self::WrongGroupKind => "ERROR_CODE_WRONG_GROUP_KIND",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2494,6 +2501,8 @@ impl ErrorCode {
             "ERROR_CODE_PERMISSION_DENIED" => Some(Self::PermissionDenied),
             "ERROR_CODE_ACCESS_CHANGED" => Some(Self::AccessChanged),
             "ERROR_CODE_WRITE_INTERRUPTED" => Some(Self::WriteInterrupted),
+            "ERROR_CODE_LOCK_LOST" => Some(Self::LockLost),
+            "ERROR_CODE_WRONG_GROUP_KIND" => Some(Self::WrongGroupKind),
             _ => None,
         }
     }
@@ -9992,6 +10001,9 @@ pub struct ListGroupsRequest {
     /// The next_page_token of the previous page; empty for the first page.
     #[prost(string, tag = "6")]
     pub page_token: ::prost::alloc::string::String,
+    /// The kinds of groups to list; empty: only consumer groups.
+    #[prost(enumeration = "GroupKind", repeated, tag = "7")]
+    pub kinds: ::prost::alloc::vec::Vec<i32>,
 }
 /// The groups.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10021,6 +10033,9 @@ pub struct ListedGroup {
     /// Set if the members use Kafka's classic protocol: their kind, such as "consumer" or "connect".
     #[prost(string, tag = "4")]
     pub protocol_type: ::prost::alloc::string::String,
+    /// Set for a queue.
+    #[prost(enumeration = "GroupKind", tag = "5")]
+    pub kind: i32,
 }
 /// The groups to describe.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10217,6 +10232,10 @@ pub struct ResetOffsetsRequest {
     /// Only return the new offsets; change nothing.
     #[prost(bool, tag = "6")]
     pub dry_run: bool,
+    /// The kind of the group. Default: that of the existing group, or a consumer group. A queue forgets what it knows of
+    /// the partitions, and delivers all records from the new offsets on.
+    #[prost(enumeration = "GroupKind", tag = "8")]
+    pub kind: i32,
     /// The new offset. An offset outside the log is moved to the nearest end of the log.
     #[prost(oneof = "reset_offsets_request::To", tags = "3, 4, 5, 7")]
     pub to: ::core::option::Option<reset_offsets_request::To>,
@@ -10370,6 +10389,39 @@ impl GroupState {
             "GROUP_STATE_ASSIGNING" => Some(Self::Assigning),
             "GROUP_STATE_RECONCILING" => Some(Self::Reconciling),
             "GROUP_STATE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
+}
+/// How the members of a group share the records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupKind {
+    /// Not set: the same as GROUP_KIND_CONSUMER.
+    Unspecified = 0,
+    /// A consumer group: each partition belongs to one member.
+    Consumer = 1,
+    /// A queue: each record is locked for one worker. See QueueService.
+    Queue = 2,
+}
+impl GroupKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GROUP_KIND_UNSPECIFIED",
+            Self::Consumer => "GROUP_KIND_CONSUMER",
+            Self::Queue => "GROUP_KIND_QUEUE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROUP_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "GROUP_KIND_CONSUMER" => Some(Self::Consumer),
+            "GROUP_KIND_QUEUE" => Some(Self::Queue),
             _ => None,
         }
     }
@@ -10719,7 +10771,7 @@ pub mod group_service_client {
                 .insert(GrpcMethod::new("thalweg.v1.GroupService", "DescribeGroups"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
+        /// Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
         /// UNSTABLE_OFFSETS (offsets are part of an open transaction).
         pub async fn delete_groups(
             &mut self,
@@ -10746,7 +10798,7 @@ pub mod group_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
-        /// nothing is deleted.
+        /// nothing is deleted. A queue forgets the named topics as a whole.
         /// Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY, UNSTABLE_OFFSETS.
         pub async fn delete_offsets(
             &mut self,
@@ -10909,7 +10961,7 @@ pub mod group_service_server {
             tonic::Response<super::DescribeGroupsResponse>,
             tonic::Status,
         >;
-        /// Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
+        /// Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
         /// UNSTABLE_OFFSETS (offsets are part of an open transaction).
         async fn delete_groups(
             &self,
@@ -10919,7 +10971,7 @@ pub mod group_service_server {
             tonic::Status,
         >;
         /// Deletes committed offsets of a group without members. If one of them is part of an open transaction,
-        /// nothing is deleted.
+        /// nothing is deleted. A queue forgets the named topics as a whole.
         /// Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY, UNSTABLE_OFFSETS.
         async fn delete_offsets(
             &self,
@@ -11599,6 +11651,1261 @@ pub mod group_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.v1.GroupService";
     impl<T> tonic::server::NamedService for GroupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// One message from a worker. It can have several parts.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    /// The options of the stream. Only in the first message.
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<WorkStart>,
+    /// How many more records the server may deliver. It is added to the remaining credit.
+    #[prost(uint32, tag = "2")]
+    pub credit: u32,
+    /// Settlements. At most 10,000. A `settled` answers them.
+    #[prost(message, repeated, tag = "3")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+    /// A number that the client chooses for these settlements. The answer repeats it.
+    #[prost(uint64, tag = "4")]
+    pub settle_id: u64,
+}
+/// The options of a Work stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkStart {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The topics to read. From 1 to 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A name for the client, shown to people.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The duration of this worker's locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
+    #[prost(uint32, optional, tag = "4")]
+    pub lock_ms: ::core::option::Option<u32>,
+}
+/// One message to a worker.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    /// The event.
+    #[prost(oneof = "work_response::Event", tags = "1, 2, 3")]
+    pub event: ::core::option::Option<work_response::Event>,
+}
+/// Nested message and enum types in `WorkResponse`.
+pub mod work_response {
+    /// The event.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Event {
+        /// The first message. The queue exists, and knows where it starts in each partition that has a leader.
+        #[prost(message, tag = "1")]
+        Started(super::WorkStarted),
+        /// Locked records. Each uses one credit.
+        #[prost(message, tag = "2")]
+        Delivered(super::Deliveries),
+        /// The answer to the settlements of one message. Answers can overtake each other.
+        #[prost(message, tag = "3")]
+        Settled(super::WorkSettled),
+    }
+}
+/// The beginning of a Work stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WorkStarted {
+    /// The worker's id in descriptions.
+    #[prost(string, tag = "1")]
+    pub worker_id: ::prost::alloc::string::String,
+    /// The topics that do not exist. They are read as soon as they do.
+    #[prost(string, repeated, tag = "2")]
+    pub missing_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Records that were locked together.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Deliveries {
+    /// At least one.
+    #[prost(message, repeated, tag = "1")]
+    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+}
+/// The answer to settlements on a stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkSettled {
+    /// The settle_id of the message.
+    #[prost(uint64, tag = "1")]
+    pub settle_id: u64,
+    /// The settlements that failed. All others are durable, unless `error` is set.
+    #[prost(message, repeated, tag = "2")]
+    pub failures: ::prost::alloc::vec::Vec<SettleFailure>,
+    /// Set if the outcome of all settlements is not known. Send them again if it is retriable.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<Error>,
+}
+/// Locked records of one partition.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Delivery {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The records, in order. Their offsets can have gaps.
+    #[prost(message, repeated, tag = "3")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// The id of the lock. Settlements must name it.
+    #[prost(fixed64, tag = "4")]
+    pub lock_id: u64,
+    /// The time that is left of the lock, in milliseconds.
+    #[prost(uint32, tag = "5")]
+    pub lock_ms: u32,
+    /// How often these records have been delivered, this time included.
+    #[prost(uint32, tag = "6")]
+    pub delivery_count: u32,
+    /// Whether the records are dead if this delivery fails.
+    #[prost(bool, tag = "7")]
+    pub is_last_delivery: bool,
+}
+/// The outcome for locked records of one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Settlement {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the first record.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// The offset of the last record. Default: `offset`.
+    #[prost(int64, optional, tag = "4")]
+    pub last_offset: ::core::option::Option<i64>,
+    /// The lock_id of the delivery.
+    #[prost(fixed64, tag = "5")]
+    pub lock_id: u64,
+    /// The outcome. Default: accept.
+    #[prost(enumeration = "Outcome", tag = "6")]
+    pub outcome: i32,
+    /// In milliseconds. With OUTCOME_RELEASE: the pause, at most 24 h; default: by the queue's settings. With
+    /// OUTCOME_RENEW: the new duration of the lock, from 1 s to 12 h; default: its present duration.
+    #[prost(uint32, optional, tag = "7")]
+    pub duration_ms: ::core::option::Option<u32>,
+    /// With OUTCOME_RELEASE and OUTCOME_REJECT: why the work has failed. A dead letter has the first 256 bytes.
+    #[prost(string, tag = "8")]
+    pub reason: ::prost::alloc::string::String,
+}
+/// A settlement that had no effect on some or all of its records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettleFailure {
+    /// The index of the settlement in its request.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// Why it failed.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+}
+/// One long poll for records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReceiveRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The topics to read. From 1 to 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The most records. Default 1; at most 10,000.
+    #[prost(uint32, optional, tag = "3")]
+    pub max_records: ::core::option::Option<u32>,
+    /// The maximum size of the records in bytes. Default 2.5 MiB; at most 8 MiB. The record that reaches it is the last.
+    #[prost(uint32, optional, tag = "4")]
+    pub max_bytes: ::core::option::Option<u32>,
+    /// How long to wait for a record, in milliseconds. Default 500; at most 60,000.
+    #[prost(uint32, optional, tag = "5")]
+    pub max_wait_ms: ::core::option::Option<u32>,
+    /// The duration of the locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
+    #[prost(uint32, optional, tag = "6")]
+    pub lock_ms: ::core::option::Option<u32>,
+}
+/// The answer to a long poll.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReceiveResponse {
+    /// The locked records. Empty if there were none in time.
+    #[prost(message, repeated, tag = "1")]
+    pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+}
+/// Settlements.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// From 1 to 10,000.
+    #[prost(message, repeated, tag = "2")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+/// The answer to settlements. If the request has exactly one, its failure is the error of the call.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SettleResponse {
+    /// The settlements that failed. All others are durable.
+    #[prost(message, repeated, tag = "1")]
+    pub failures: ::prost::alloc::vec::Vec<SettleFailure>,
+}
+/// Changes of a queue's settings: all or none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfigureQueueRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The settings to set, by name.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub set: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The settings that go back to their defaults.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only check the changes.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// The result of a change of settings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfigureQueueResponse {
+    /// All settings after the change.
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<QueueSetting>,
+}
+/// One setting of a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueSetting {
+    /// The setting's name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Its value.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// Whether it is set on the queue. Otherwise the value is the default.
+    #[prost(bool, tag = "3")]
+    pub is_overridden: bool,
+    /// What it does.
+    #[prost(string, tag = "4")]
+    pub doc: ::prost::alloc::string::String,
+}
+/// The queue to describe.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeQueueRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+}
+/// The description of a queue.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQueueResponse {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// All settings.
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<QueueSetting>,
+    /// The workers with a stream or with Kafka's protocol, ordered by id. Callers of Receive are not listed.
+    #[prost(message, repeated, tag = "3")]
+    pub workers: ::prost::alloc::vec::Vec<QueueWorker>,
+    /// The partitions of the topics that the queue reads, ordered by topic and partition.
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<QueuePartition>,
+    /// The id of the coordinator that serves the queue.
+    #[prost(int32, tag = "5")]
+    pub coordinator_id: i32,
+}
+/// A worker of a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueWorker {
+    /// The worker's id.
+    #[prost(string, tag = "1")]
+    pub worker_id: ::prost::alloc::string::String,
+    /// The name that the client has given itself.
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The address from which the client connects.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// The topics that the worker reads; at most 100 of them.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of records that are locked for the worker.
+    #[prost(int64, tag = "5")]
+    pub locked: i64,
+    /// With Kafka's protocol: the member's epoch. Otherwise 0.
+    #[prost(int32, tag = "6")]
+    pub member_epoch: i32,
+}
+/// The state of a queue in one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePartition {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The first offset that is neither accepted nor dead. Absent: the start position is not known yet.
+    #[prost(int64, optional, tag = "3")]
+    pub start_offset: ::core::option::Option<i64>,
+    /// The records that wait for a worker. Behind `scanned_offset`, each offset counts, also those of markers and
+    /// aborted records.
+    #[prost(int64, tag = "4")]
+    pub waiting: i64,
+    /// The records that are locked.
+    #[prost(int64, tag = "5")]
+    pub locked: i64,
+    /// The records that wait for the end of a pause.
+    #[prost(int64, tag = "6")]
+    pub retrying: i64,
+    /// The dead records that ListDeadRecords lists.
+    #[prost(int64, tag = "7")]
+    pub dead: i64,
+    /// Those of them that wait for their copy to the dead-letter topic.
+    #[prost(int64, tag = "8")]
+    pub uncopied: i64,
+    /// How many records have died in this partition.
+    #[prost(int64, tag = "9")]
+    pub dead_total: i64,
+    /// The age of the first record that is neither accepted nor dead, by its timestamp, in milliseconds. Absent: there is
+    /// no such record.
+    #[prost(int64, optional, tag = "10")]
+    pub oldest_age_ms: ::core::option::Option<i64>,
+    /// Why records are not delivered or not copied at the moment; empty if nothing is wrong.
+    #[prost(string, tag = "11")]
+    pub problem: ::prost::alloc::string::String,
+    /// The offset up to which the queue knows the partition's records.
+    #[prost(int64, tag = "12")]
+    pub scanned_offset: i64,
+    /// The high watermark. Absent: the leader does not answer, so `waiting` may be too low.
+    #[prost(int64, optional, tag = "13")]
+    pub log_end_offset: ::core::option::Option<i64>,
+}
+/// Selects dead records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeadRecordsRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Only this topic; empty: all topics.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The most ranges. Default 1,000; at most 10,000.
+    #[prost(uint32, optional, tag = "3")]
+    pub page_size: ::core::option::Option<u32>,
+    /// The last range of the previous page. Absent: the first page.
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<DeadRecords>,
+}
+/// A page of dead records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeadRecordsResponse {
+    /// The ranges, ordered by topic, partition and offset.
+    #[prost(message, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<DeadRecords>,
+    /// Whether there is another page.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// Dead records with consecutive offsets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadRecords {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the first record.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
+    /// The offset of the last record.
+    #[prost(int64, tag = "4")]
+    pub last_offset: i64,
+    /// How often the records were delivered.
+    #[prost(uint32, tag = "5")]
+    pub delivery_count: u32,
+    /// Why they are dead.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    /// Whether they are in the dead-letter topic.
+    #[prost(bool, tag = "7")]
+    pub is_copied: bool,
+}
+/// Selects the dead records to deliver again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryDeadRecordsRequest {
+    /// The queue's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// Only this topic; empty: all topics that the caller may read.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only this partition. Needs `topic`.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+    /// Only the record at this offset. Needs `partition`.
+    #[prost(int64, optional, tag = "4")]
+    pub offset: ::core::option::Option<i64>,
+}
+/// The result of sending dead records back.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetryDeadRecordsResponse {
+    /// How many records wait for a worker again.
+    #[prost(int64, tag = "1")]
+    pub records: i64,
+}
+/// What a worker does with a locked record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Outcome {
+    /// Not set: the same as OUTCOME_ACCEPT.
+    Unspecified = 0,
+    /// The record is done, and is not delivered again. This also works after the lock has expired, until the record is
+    /// delivered again or is dead.
+    Accept = 1,
+    /// The work has failed. The record is delivered again after a pause. After its last delivery, it is dead.
+    Release = 2,
+    /// The record can never be processed. It is dead.
+    Reject = 3,
+    /// The work goes on. The lock begins again.
+    Renew = 4,
+    /// The work has not begun, for example because the worker stops. The record is delivered again at once, and this
+    /// delivery does not count.
+    Return = 5,
+}
+impl Outcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OUTCOME_UNSPECIFIED",
+            Self::Accept => "OUTCOME_ACCEPT",
+            Self::Release => "OUTCOME_RELEASE",
+            Self::Reject => "OUTCOME_REJECT",
+            Self::Renew => "OUTCOME_RENEW",
+            Self::Return => "OUTCOME_RETURN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "OUTCOME_ACCEPT" => Some(Self::Accept),
+            "OUTCOME_RELEASE" => Some(Self::Release),
+            "OUTCOME_REJECT" => Some(Self::Reject),
+            "OUTCOME_RENEW" => Some(Self::Renew),
+            "OUTCOME_RETURN" => Some(Self::Return),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod queue_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Queues (Kafka's share groups). A queue is a group whose workers share single records instead of partitions. A
+    /// delivered record is locked for its worker. It is delivered again until a worker accepts it, or it is dead.
+    ///
+    /// Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
+    /// GroupService lists, resets and deletes queues. Any broker accepts every call.
+    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
+    /// INCOMPATIBLE_FEATURE_LEVEL.
+    #[derive(Debug, Clone)]
+    pub struct QueueServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl QueueServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> QueueServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueueServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueueServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Receives and settles records on one stream. The first message must have `start`. When the client half-closes,
+        /// the server answers the remaining settlements, gives back the stream's other records without counting their
+        /// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
+        /// and settled on another stream.
+        /// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+        pub async fn work(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/Work",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "Work"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
+        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+        pub async fn receive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReceiveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReceiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/Receive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "Receive"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
+        /// Errors of single settlements: LOCK_LOST.
+        pub async fn settle(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/Settle",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "Settle"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
+        /// the right to write to a dead-letter topic that it names.
+        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+        pub async fn configure_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfigureQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/ConfigureQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "ConfigureQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Describes a queue: its settings, its workers, and the records in each state.
+        /// Errors: UNKNOWN_GROUP.
+        pub async fn describe_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/DescribeQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "DescribeQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the dead records that a queue remembers: the newest 10,000 ranges of each partition that are still in the
+        /// log, and all that wait for their copy.
+        /// Errors: UNKNOWN_GROUP.
+        pub async fn list_dead_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeadRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/ListDeadRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "ListDeadRecords"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Delivers such dead records again, with a new count. Other groups do not see them again.
+        /// Errors: UNKNOWN_GROUP.
+        pub async fn retry_dead_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RetryDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryDeadRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.QueueService/RetryDeadRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.QueueService", "RetryDeadRecords"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queue_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
+    #[async_trait]
+    pub trait QueueService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Work method.
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Receives and settles records on one stream. The first message must have `start`. When the client half-closes,
+        /// the server answers the remaining settlements, gives back the stream's other records without counting their
+        /// delivery, and ends the stream with OK. If the stream breaks, its locks stay until they expire. They can be renewed
+        /// and settled on another stream.
+        /// Errors: INVALID_REQUEST, THROTTLED (too many workers).
+        async fn work(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
+        /// Locks records and returns them. Waits up to max_wait_ms for the first one (long poll).
+        /// Errors: UNKNOWN_TOPIC (none of the topics exists), THROTTLED (a limit keeps records back).
+        async fn receive(
+            &self,
+            request: tonic::Request<super::ReceiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
+        /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
+        /// Errors of single settlements: LOCK_LOST.
+        async fn settle(
+            &self,
+            request: tonic::Request<super::SettleRequest>,
+        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        /// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
+        /// the right to write to a dead-letter topic that it names.
+        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+        async fn configure_queue(
+            &self,
+            request: tonic::Request<super::ConfigureQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureQueueResponse>,
+            tonic::Status,
+        >;
+        /// Describes a queue: its settings, its workers, and the records in each state.
+        /// Errors: UNKNOWN_GROUP.
+        async fn describe_queue(
+            &self,
+            request: tonic::Request<super::DescribeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        >;
+        /// Lists the dead records that a queue remembers: the newest 10,000 ranges of each partition that are still in the
+        /// log, and all that wait for their copy.
+        /// Errors: UNKNOWN_GROUP.
+        async fn list_dead_records(
+            &self,
+            request: tonic::Request<super::ListDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeadRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Delivers such dead records again, with a new count. Other groups do not see them again.
+        /// Errors: UNKNOWN_GROUP.
+        async fn retry_dead_records(
+            &self,
+            request: tonic::Request<super::RetryDeadRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetryDeadRecordsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Queues (Kafka's share groups). A queue is a group whose workers share single records instead of partitions. A
+    /// delivered record is locked for its worker. It is delivered again until a worker accepts it, or it is dead.
+    ///
+    /// Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
+    /// GroupService lists, resets and deletes queues. Any broker accepts every call.
+    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
+    /// INCOMPATIBLE_FEATURE_LEVEL.
+    #[derive(Debug)]
+    pub struct QueueServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueueServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueueServiceServer<T>
+    where
+        T: QueueService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/thalweg.v1.QueueService/Work" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
+                        type Response = super::WorkResponse;
+                        type ResponseStream = T::WorkStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::work(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/Receive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReceiveSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ReceiveRequest>
+                    for ReceiveSvc<T> {
+                        type Response = super::ReceiveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReceiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::receive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReceiveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/Settle" => {
+                    #[allow(non_camel_case_types)]
+                    struct SettleSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
+                        type Response = super::SettleResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SettleRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::settle(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SettleSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/ConfigureQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfigureQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ConfigureQueueRequest>
+                    for ConfigureQueueSvc<T> {
+                        type Response = super::ConfigureQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfigureQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::configure_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfigureQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/DescribeQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeQueueSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::DescribeQueueRequest>
+                    for DescribeQueueSvc<T> {
+                        type Response = super::DescribeQueueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::describe_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeQueueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/ListDeadRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeadRecordsSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::ListDeadRecordsRequest>
+                    for ListDeadRecordsSvc<T> {
+                        type Response = super::ListDeadRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeadRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::list_dead_records(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeadRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.QueueService/RetryDeadRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct RetryDeadRecordsSvc<T: QueueService>(pub Arc<T>);
+                    impl<
+                        T: QueueService,
+                    > tonic::server::UnaryService<super::RetryDeadRecordsRequest>
+                    for RetryDeadRecordsSvc<T> {
+                        type Response = super::RetryDeadRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetryDeadRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as QueueService>::retry_dead_records(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RetryDeadRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueueServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.v1.QueueService";
+    impl<T> tonic::server::NamedService for QueueServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

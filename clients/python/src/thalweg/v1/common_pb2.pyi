@@ -71,6 +71,8 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_PERMISSION_DENIED: _ClassVar[ErrorCode]
     ERROR_CODE_ACCESS_CHANGED: _ClassVar[ErrorCode]
     ERROR_CODE_WRITE_INTERRUPTED: _ClassVar[ErrorCode]
+    ERROR_CODE_LOCK_LOST: _ClassVar[ErrorCode]
+    ERROR_CODE_WRONG_GROUP_KIND: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -161,6 +163,8 @@ ERROR_CODE_UNAUTHENTICATED: ErrorCode
 ERROR_CODE_PERMISSION_DENIED: ErrorCode
 ERROR_CODE_ACCESS_CHANGED: ErrorCode
 ERROR_CODE_WRITE_INTERRUPTED: ErrorCode
+ERROR_CODE_LOCK_LOST: ErrorCode
+ERROR_CODE_WRONG_GROUP_KIND: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression

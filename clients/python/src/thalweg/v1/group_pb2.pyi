@@ -22,6 +22,12 @@ class GroupState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     GROUP_STATE_ASSIGNING: _ClassVar[GroupState]
     GROUP_STATE_RECONCILING: _ClassVar[GroupState]
     GROUP_STATE_STABLE: _ClassVar[GroupState]
+
+class GroupKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    GROUP_KIND_UNSPECIFIED: _ClassVar[GroupKind]
+    GROUP_KIND_CONSUMER: _ClassVar[GroupKind]
+    GROUP_KIND_QUEUE: _ClassVar[GroupKind]
 OFFSET_RESET_UNSPECIFIED: OffsetReset
 OFFSET_RESET_LATEST: OffsetReset
 OFFSET_RESET_EARLIEST: OffsetReset
@@ -31,6 +37,9 @@ GROUP_STATE_EMPTY: GroupState
 GROUP_STATE_ASSIGNING: GroupState
 GROUP_STATE_RECONCILING: GroupState
 GROUP_STATE_STABLE: GroupState
+GROUP_KIND_UNSPECIFIED: GroupKind
+GROUP_KIND_CONSUMER: GroupKind
+GROUP_KIND_QUEUE: GroupKind
 
 class GroupSubscription(_message.Message):
     __slots__ = ("topics", "pattern", "assignor", "rack")
@@ -467,20 +476,22 @@ class CommittedOffset(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., committed_at_ms: _Optional[int] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("states", "allow_partial", "topic", "id_contains", "page_size", "page_token")
+    __slots__ = ("states", "allow_partial", "topic", "id_contains", "page_size", "page_token", "kinds")
     STATES_FIELD_NUMBER: _ClassVar[int]
     ALLOW_PARTIAL_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     ID_CONTAINS_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    KINDS_FIELD_NUMBER: _ClassVar[int]
     states: _containers.RepeatedScalarFieldContainer[GroupState]
     allow_partial: bool
     topic: str
     id_contains: str
     page_size: int
     page_token: str
-    def __init__(self, states: _Optional[_Iterable[_Union[GroupState, str]]] = ..., allow_partial: bool = ..., topic: _Optional[str] = ..., id_contains: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    kinds: _containers.RepeatedScalarFieldContainer[GroupKind]
+    def __init__(self, states: _Optional[_Iterable[_Union[GroupState, str]]] = ..., allow_partial: bool = ..., topic: _Optional[str] = ..., id_contains: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., kinds: _Optional[_Iterable[_Union[GroupKind, str]]] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "missing_shards", "next_page_token")
@@ -493,16 +504,18 @@ class ListGroupsResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[ListedGroup, _Mapping]]] = ..., missing_shards: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class ListedGroup(_message.Message):
-    __slots__ = ("group_id", "state", "members", "protocol_type")
+    __slots__ = ("group_id", "state", "members", "protocol_type", "kind")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_TYPE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     state: GroupState
     members: int
     protocol_type: str
-    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., members: _Optional[int] = ..., protocol_type: _Optional[str] = ...) -> None: ...
+    kind: GroupKind
+    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., members: _Optional[int] = ..., protocol_type: _Optional[str] = ..., kind: _Optional[_Union[GroupKind, str]] = ...) -> None: ...
 
 class DescribeGroupsRequest(_message.Message):
     __slots__ = ("group_ids",)
@@ -637,7 +650,7 @@ class DeleteOffsetsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CommitResult, _Mapping]]] = ...) -> None: ...
 
 class ResetOffsetsRequest(_message.Message):
-    __slots__ = ("group_id", "topics", "position", "offset", "shift_by", "offsets", "dry_run")
+    __slots__ = ("group_id", "topics", "position", "offset", "shift_by", "offsets", "dry_run", "kind")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
@@ -645,6 +658,7 @@ class ResetOffsetsRequest(_message.Message):
     SHIFT_BY_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topics: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
     position: _consumer_pb2.ListOffsetsPartition
@@ -652,7 +666,8 @@ class ResetOffsetsRequest(_message.Message):
     shift_by: int
     offsets: NewOffsets
     dry_run: bool
-    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., offsets: _Optional[_Union[NewOffsets, _Mapping]] = ..., dry_run: bool = ...) -> None: ...
+    kind: GroupKind
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., offsets: _Optional[_Union[NewOffsets, _Mapping]] = ..., dry_run: bool = ..., kind: _Optional[_Union[GroupKind, str]] = ...) -> None: ...
 
 class NewOffsets(_message.Message):
     __slots__ = ("offsets",)

@@ -210,7 +210,7 @@ class GroupServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroups(self, request, context):
-        """Deletes groups and their committed offsets. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
+        """Deletes groups and their committed offsets, and queues. Errors of single groups: UNKNOWN_GROUP, GROUP_NOT_EMPTY,
         UNSTABLE_OFFSETS (offsets are part of an open transaction).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -219,7 +219,7 @@ class GroupServiceServicer(object):
 
     def DeleteOffsets(self, request, context):
         """Deletes committed offsets of a group without members. If one of them is part of an open transaction,
-        nothing is deleted.
+        nothing is deleted. A queue forgets the named topics as a whole.
         Errors: UNKNOWN_GROUP, GROUP_NOT_EMPTY, UNSTABLE_OFFSETS.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
