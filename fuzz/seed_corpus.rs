@@ -5,11 +5,14 @@ use std::path::Path;
 use std::{fs, io};
 use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
 use thalweg_core::compression::Compression;
+use thalweg_core::group::GroupId;
+use thalweg_core::group::assignor::TopicIdPartition;
+use thalweg_core::queue::{QueueChange, QueueRecord};
 use thalweg_core::transaction::{
     EndMarker, EpochChange, Outcome, ProducerIdentity, TransactionMetadata, TransactionRecord, TransactionState,
     TransactionalId,
 };
-use thalweg_core::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicName};
+use thalweg_core::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
 
 fn main() -> io::Result<()> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
@@ -53,6 +56,14 @@ fn main() -> io::Result<()> {
         input.extend(value.unwrap_or_default());
         write(&corpus.join("transaction_record"), &format!("{state:?}"), &input)?;
     }
+    let at = TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(0) };
+    let changes = [QueueChange::Queue(Some(Default::default())), QueueChange::Cursor(at, Some(Default::default())), QueueChange::Page(at, 0, None)];
+    let records = changes.map(|change| QueueRecord { group: GroupId::new("q").expect("a valid id"), change }.encode());
+    let framed = records.map(|(key, value)| {
+        let value = value.unwrap_or_default();
+        [vec![key.len() as u8, value.len() as u8], key, value].concat()
+    });
+    write(&corpus.join("queue_record"), "queue", &framed.concat())?;
     for (name, outcome) in [("commit", Outcome::Commit), ("abort", Outcome::Abort)] {
         let (producer_id, producer_epoch) = (ProducerId(7), ProducerEpoch(1));
         let marker = EndMarker { producer_id, producer_epoch, outcome, coordinator_epoch: 3, keeps_epoch: false, began_after: None };

@@ -171,6 +171,10 @@ codes! {
     AccessChanged = 61, "ACCESS_CHANGED", Yes;
     /// The leader changed or stopped before it acknowledged a write. The write may or may not have happened.
     WriteInterrupted = 62, "WRITE_INTERRUPTED", AfterRefresh;
+    /// A record of a queue is not locked for the caller: the lock has expired, or the record is settled.
+    LockLost = 63, "LOCK_LOST", No;
+    /// The id belongs to a queue and the call is for consumer groups, or the reverse.
+    WrongGroupKind = 64, "WRONG_GROUP_KIND", No;
 }
 
 impl ErrorCode {

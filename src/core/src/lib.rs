@@ -1,5 +1,5 @@
 //! The domain model of Thalweg: ids, record batches, errors, topic configuration, cluster metadata,
-//! consumer groups, transactions and access rules. The crate only contains values and pure functions. Time
+//! consumer groups, queues, transactions and access rules. The crate only contains values and pure functions. Time
 //! and randomness are passed in as arguments, so that the same code runs in a service, in a test and in a
 //! deterministic simulation.
 #![forbid(unsafe_code)]
@@ -18,6 +18,7 @@ mod msgpack;
 pub mod partitioner;
 pub mod pattern;
 pub mod planted;
+pub mod queue;
 pub mod replication;
 pub mod stored_read;
 pub mod time;

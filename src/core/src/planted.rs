@@ -70,11 +70,19 @@ pub enum Bug {
     EarlyLocalDeletion,
     /// After a restore of the controllers, a leader deletes the objects that they do not know.
     SweepAfterRestore,
+    /// A queue forgets a record whose lock has expired.
+    QueueForgetsExpired,
+    /// A queue answers a settlement without writing it.
+    QueueSettlesInMemory,
+    /// The new owner of a queue frees all locks.
+    QueueForgetsLocks,
+    /// A record that waits for its retry does not hold back the later records of its key.
+    QueueRetryFreesKey,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 28] = [
+    pub const ALL: [Bug; 32] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -103,6 +111,10 @@ impl Bug {
         Bug::FollowerServesUncommitted,
         Bug::EarlyLocalDeletion,
         Bug::SweepAfterRestore,
+        Bug::QueueForgetsExpired,
+        Bug::QueueSettlesInMemory,
+        Bug::QueueForgetsLocks,
+        Bug::QueueRetryFreesKey,
     ];
 
     /// The name of the bug.
@@ -136,6 +148,10 @@ impl Bug {
             Bug::FollowerServesUncommitted => "follower-serves-uncommitted",
             Bug::EarlyLocalDeletion => "early-local-deletion",
             Bug::SweepAfterRestore => "sweep-after-restore",
+            Bug::QueueForgetsExpired => "queue-forgets-expired",
+            Bug::QueueSettlesInMemory => "queue-settles-in-memory",
+            Bug::QueueForgetsLocks => "queue-forgets-locks",
+            Bug::QueueRetryFreesKey => "queue-retry-frees-key",
         }
     }
 

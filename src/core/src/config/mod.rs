@@ -11,7 +11,10 @@ mod without_effect;
 
 pub use catalogue::{CATALOGUE, ConfigKey};
 pub use error::ConfigError;
+pub(crate) use error::echo;
+pub(crate) use units::number_with_unit;
 pub use units::{expand_unit, with_unit};
+pub(crate) use value::Value;
 pub use value::{Allowed, Kind, MAX_VALUE_LEN, Unit};
 pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 

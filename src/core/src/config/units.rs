@@ -26,7 +26,8 @@ pub fn expand_unit(key: &str, given: &str) -> String {
     number_with_unit(unit, given).map_or_else(|| given.to_owned(), |number| number.to_string())
 }
 
-fn number_with_unit(unit: Unit, text: &str) -> Option<i64> {
+/// The plain number for a text with a unit.
+pub(crate) fn number_with_unit(unit: Unit, text: &str) -> Option<i64> {
     match unit {
         Unit::Milliseconds => {
             let time = parse_duration(text).ok().filter(|time| time.subsec_nanos() % 1_000_000 == 0)?;

@@ -78,7 +78,7 @@ impl fmt::Display for Allowed {
 
 /// A validated value. Its [`fmt::Display`] is the normalized text form, which is stored and shown.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Int(i64),
     Ratio(f64),
     Bool(bool),
@@ -134,7 +134,7 @@ impl Kind {
     }
 
     /// Parses a value of `key`. Surrounding whitespace is ignored, as in Kafka.
-    pub(super) fn parse(self, key: &'static str, unit: Unit, given: &str) -> Result<Value, ConfigError> {
+    pub(crate) fn parse(self, key: &'static str, unit: Unit, given: &str) -> Result<Value, ConfigError> {
         let text = given.trim();
         let value = match self {
             _ if given.len() > MAX_VALUE_LEN => None,

@@ -262,13 +262,13 @@ impl From<StoredCurrent> for Current {
     }
 }
 
-pub(super) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
+pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![VALUE_FORMAT];
     msgpack::write(&mut bytes, value);
     bytes
 }
 
-pub(super) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError> {
+pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError> {
     if bytes.len() > MAX_VALUE_BYTES {
         return Err(RecordError::Malformed("a value is too long"));
     }

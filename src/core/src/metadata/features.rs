@@ -63,6 +63,9 @@ pub const DISTINCT_PRODUCER_IDS_LEVEL: u16 = 13;
 /// The first feature level at which topics can keep records in an object store.
 pub const TIER_LEVEL: u16 = 14;
 
+/// The first feature level with queues.
+pub const QUEUES_LEVEL: u16 = 15;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -80,6 +83,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all of Kafka's values of topic settings; long ids, negative offsets and groups with both protocols on Kafka's port",
     "producer ids differ from those of other clusters, and of a cluster's lost history",
     "topics can keep their old records in an object store",
+    "topics can be read as queues",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

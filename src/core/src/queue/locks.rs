@@ -1,0 +1,184 @@
+//! Chooses the records that a worker gets, and locks them.
+
+use super::MAX_RANGES;
+use super::partition::{Partition, Step};
+use super::runs::{Company, Held, Holder, Run, State};
+use super::state::{Queue, Time};
+use crate::group::assignor::TopicIdPartition;
+use std::ops::{Bound, Range};
+use std::time::Duration;
+
+/// A worker's request for records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LockRequest {
+    /// The owner of the locks.
+    pub holder: Holder,
+    /// The id of the locks. Not 0.
+    pub lock_id: u64,
+    /// The most records.
+    pub max_records: i64,
+    /// The record with which the estimated size reaches this is the last.
+    pub max_bytes: i64,
+    /// The duration of the locks. `None`: that of the settings.
+    pub duration: Option<Duration>,
+}
+
+/// Locked records with consecutive offsets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockedRange {
+    /// Their offsets.
+    pub offsets: Range<i64>,
+    /// How often they have been delivered, this time included.
+    pub deliveries: u16,
+    /// Their estimated size.
+    pub bytes: u64,
+}
+
+/// The records of one partition that were locked together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grant {
+    /// The partition.
+    pub at: TopicIdPartition,
+    /// A number that changes when the partition's offsets may mean other records.
+    pub version: u64,
+    /// The records, in order.
+    pub ranges: Vec<LockedRange>,
+}
+
+/// A worker that gets no records until it has none, so that it can get one alone.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Draining {
+    worker: u64,
+    /// `None`: the time is over, and any worker gets the record beside its others.
+    pub(super) until: Option<Duration>,
+}
+
+impl Queue {
+    /// Whether any partition has a record to deliver.
+    pub fn has_available(&self) -> bool {
+        self.available.iter().any(|partitions| !partitions.is_empty())
+    }
+
+    /// Locks records in the partitions for which `is_wanted` returns `true`. They may be delivered when the queue's
+    /// changes are durable.
+    pub fn lock(
+        &mut self,
+        mut request: LockRequest,
+        is_wanted: impl Fn(TopicIdPartition) -> bool,
+        now: Time,
+    ) -> Vec<Grant> {
+        let (worker, mut grants) = (request.holder.worker, Vec::new());
+        let held = self.workers.held(worker);
+        if held[Company::Alone as usize] > 0 {
+            return grants;
+        }
+        if let Some(at) = self.next_available(Company::Alone, &is_wanted) {
+            let draining = *self
+                .draining
+                .get_or_insert(Draining { worker, until: Some(now.steady + self.settings.lock) });
+            if held == Held::default() || draining.until.is_none() {
+                self.draining = None;
+                self.lock_in(at, Company::Alone, &mut request, now, &mut grants);
+                return grants;
+            }
+            if draining.worker == worker {
+                return grants;
+            }
+        } else if self.available[Company::Alone as usize].is_empty() {
+            self.draining = None;
+        }
+        if let Some(at) =
+            self.next_available(Company::Single, &is_wanted).filter(|_| held[Company::Single as usize] == 0)
+        {
+            self.lock_in(at, Company::Single, &mut request, now, &mut grants);
+        }
+        while request.max_records > 0
+            && request.max_bytes > 0
+            && let Some(at) = self.next_available(Company::Any, &is_wanted)
+        {
+            self.last_served = Some(at);
+            self.lock_in(at, Company::Any, &mut request, now, &mut grants);
+        }
+        grants
+    }
+
+    /// The limit that keeps records of these partitions from being delivered, as a sentence.
+    pub fn limit(&self, is_wanted: impl Fn(TopicIdPartition) -> bool) -> Option<String> {
+        let at = self.limited.iter().find(|at| is_wanted(**at))?;
+        let (partition, topic) = (self.partitions.get(at)?, self.name_of(*at)?);
+        let what = match partition.runs.counts().locked {
+            locked if locked >= self.settings.max_locks => {
+                format!("{locked} locked records ({})", super::settings::MAX_LOCKS)
+            }
+            _ => format!("{MAX_RANGES} ranges of unsettled records"),
+        };
+        Some(format!(
+            "partition {} of topic {topic} has {what}; it delivers more when some are settled",
+            at.partition
+        ))
+    }
+
+    /// The next partition with a record for this company. The partitions take turns.
+    fn next_available(
+        &self,
+        company: Company,
+        is_wanted: impl Fn(TopicIdPartition) -> bool,
+    ) -> Option<TopicIdPartition> {
+        let all = &self.available[company as usize];
+        let later = all.range((self.last_served.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        later.chain(all).copied().find(|at| is_wanted(*at))
+    }
+
+    fn lock_in(
+        &mut self,
+        at: TopicIdPartition,
+        company: Company,
+        request: &mut LockRequest,
+        now: Time,
+        grants: &mut Vec<Grant>,
+    ) {
+        let Some(mut grant) = self.change(at, now, |partition, step| partition.lock(company, request, step))
+        else {
+            return;
+        };
+        if let Some(index) = grants.iter().take(1).position(|first| first.at == at) {
+            grant.ranges.append(&mut grants.remove(index).ranges);
+            grant.ranges.sort_by_key(|range| range.offsets.start);
+        }
+        grants.push(grant);
+    }
+}
+
+impl Partition {
+    /// Locks the first records that are offered in this company, and subtracts them from the request.
+    fn lock(&mut self, company: Company, request: &mut LockRequest, step: &mut Step<'_>) -> Grant {
+        let (mut ranges, duration) =
+            (Vec::<LockedRange>::new(), request.duration.unwrap_or(step.settings.lock));
+        let state =
+            State::Locked { holder: request.holder, until: step.now.steady + duration, duration, company };
+        let most = if company == Company::Any { request.max_records } else { 1 };
+        let mut left = most.min(step.settings.max_locks - self.runs.counts().locked);
+        while left > 0
+            && request.max_bytes > 0
+            && let Some((first, run)) = self.runs.offered(company)
+        {
+            let size = i64::from(run.record_bytes.max(1));
+            let fitting = if run.key.is_some() { 1 } else { (request.max_bytes + size - 1) / size };
+            let count = (run.end - first).min(left).min(fitting);
+            let (end, deliveries, bytes) =
+                (first + count, run.deliveries.saturating_add(1), (count * size).unsigned_abs());
+            self.replace(first..end, step, |run, _| {
+                Some(Run { state: state.clone(), deliveries, lock: request.lock_id, ..run })
+            });
+            self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = cursor.delivered_end.max(end));
+            (left, request.max_records, request.max_bytes) =
+                (left - count, request.max_records - count, request.max_bytes - count * size);
+            match ranges.last_mut().filter(|last| last.offsets.end == first && last.deliveries == deliveries)
+            {
+                Some(last) => (last.offsets.end, last.bytes) = (end, last.bytes + bytes),
+                None => ranges.push(LockedRange { offsets: first..end, deliveries, bytes }),
+            }
+        }
+        Grant { at: step.at, version: self.progress.version, ranges }
+    }
+}

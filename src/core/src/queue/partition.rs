@@ -1,0 +1,414 @@
+//! [`Partition`]: what happens to the records of one partition of a queue.
+
+use super::orders::Progress;
+use super::pages::{Pages, offsets_of};
+use super::runs::{Company, Counts, Holder, Run, Runs, State, Workers};
+use super::settings::Settings;
+use super::state::Time;
+use super::stored::{Cursor, Page, QueueChange};
+use super::{MAX_RANGES, MAX_REASON_BYTES};
+use crate::Timestamp;
+use crate::group::assignor::TopicIdPartition;
+use crate::planted::{Bug, planted};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The locks to which a settlement applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Owner {
+    /// Those with this id.
+    Lock(u64),
+    /// Those of this holder.
+    Holder(Holder),
+}
+
+/// How a delivery ends or goes on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome<'a> {
+    /// The record has ended.
+    Accept,
+    /// The work has failed for this reason. Without a pause, the settings decide it.
+    Release(Option<Duration>, &'a str),
+    /// The record is dead for this reason.
+    Reject(&'a str),
+    /// The lock begins again, perhaps with another duration.
+    Renew(Option<Duration>),
+    /// The worker has not got the record, or has not finished with it. The delivery does not count.
+    Return,
+    /// The worker is gone, as the reason says. The record may be the cause.
+    Lose(Option<Duration>, &'a str),
+}
+
+/// What a settlement has found in its range, in runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Settled {
+    /// Runs to which it applied.
+    pub matched: usize,
+    /// Dead runs.
+    pub dead: usize,
+    /// Other runs, and one more if the range has offsets that the queue does not know.
+    pub other: usize,
+}
+
+/// Dead records with consecutive offsets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeadRange {
+    /// Their offsets.
+    pub offsets: Range<i64>,
+    /// How often they were delivered.
+    pub deliveries: u16,
+    /// Why they are dead.
+    pub reason: Arc<str>,
+    /// Whether they are in the dead-letter topic.
+    pub is_copied: bool,
+}
+
+impl DeadRange {
+    pub(super) fn of((offsets, run): (Range<i64>, &Run)) -> Option<DeadRange> {
+        let State::Dead { reason, is_copied } = &run.state else { return None };
+        Some(DeadRange {
+            offsets,
+            deliveries: run.deliveries,
+            reason: Arc::clone(reason),
+            is_copied: *is_copied,
+        })
+    }
+}
+
+/// Something that an operator must be able to find in the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Event {
+    /// Records have died, and there is no dead-letter topic.
+    Died(DeadRange),
+    /// The records at these offsets were deleted from the log, some or all of them before they were accepted.
+    Deleted(Range<i64>),
+    /// The log has lost its records from this offset on, and the queue reads what has replaced them.
+    Truncated(i64),
+}
+
+/// The state of a partition, for people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionSummary {
+    /// The first offset that is neither accepted nor dead, if the start position is known.
+    pub start: Option<i64>,
+    /// The offset at which the next scan begins.
+    pub scanned: i64,
+    /// The records in each state.
+    pub counts: Counts,
+    /// How many records have died.
+    pub dead_total: i64,
+    /// The timestamp of the first record that is neither accepted nor dead.
+    pub oldest: Option<Timestamp>,
+    /// Why records are not delivered or not copied.
+    pub problem: Option<String>,
+}
+
+/// The parts of its queue that a partition needs for one step.
+pub(super) struct Step<'a> {
+    pub(super) at: TopicIdPartition,
+    pub(super) settings: &'a Settings,
+    pub(super) now: Time,
+    pub(super) workers: &'a mut Workers,
+    pub(super) events: &'a mut Vec<(TopicIdPartition, Event)>,
+    /// The last version that a partition of the queue has got.
+    pub(super) last_version: &'a mut u64,
+}
+
+impl Step<'_> {
+    /// The state in which a run waits for a worker.
+    fn ready(&self, run: &Run) -> State {
+        State::Ready(match run.deliveries {
+            _ if !run.was_lost => Company::Any,
+            count if count.saturating_add(1) >= self.settings.max_deliveries => Company::Alone,
+            count if count >= 2 => Company::Single,
+            _ => Company::Any,
+        })
+    }
+}
+
+/// One partition of a queue.
+#[derive(Debug, Default)]
+pub(super) struct Partition {
+    pub(super) runs: Runs,
+    /// `None` until the start position is known.
+    pub(super) cursor: Option<Cursor>,
+    pub(super) progress: Progress,
+    pages: Pages,
+    /// The cursor in the log.
+    stored_cursor: Option<Cursor>,
+    /// The lowest cursor since the last write, if it has gone back.
+    rewound_to: Option<Cursor>,
+}
+
+impl Partition {
+    /// A partition with the cursor and the pages of the log.
+    pub(super) fn load(cursor: Option<Cursor>, pages: BTreeMap<u32, Page>, step: &mut Step<'_>) -> Partition {
+        let mut partition = Partition { cursor, stored_cursor: cursor, ..Partition::default() };
+        let end = cursor.map_or(0, |cursor| cursor.next);
+        for (slot, page) in pages {
+            // The page was checked when its record was decoded.
+            let Ok((number, runs)) = page.runs(step.now) else { continue };
+            if !partition.pages.load(slot, number) {
+                continue;
+            }
+            for (first, mut run) in runs {
+                // A write that was cut off can leave runs beyond the cursor. The next scan finds them again.
+                if run.end > end {
+                    partition.pages.change(&offsets_of(number));
+                    run.end = end;
+                }
+                run.key.take_if(|_| !step.settings.is_ordered);
+                let is_forgotten =
+                    planted(Bug::QueueForgetsLocks) && matches!(run.state, State::Locked { .. });
+                if matches!(run.state, State::Ready(_)) || is_forgotten {
+                    run.state = step.ready(&run);
+                }
+                if first < run.end {
+                    partition.runs.put(first, run, step.workers);
+                }
+            }
+        }
+        partition
+    }
+
+    /// The records that bring the log up to date.
+    pub(super) fn take_changes(&mut self, at: TopicIdPartition, now: Time, changes: &mut Vec<QueueChange>) {
+        if let Some(low) = self.rewound_to.take() {
+            self.stored_cursor = Some(low);
+            changes.push(QueueChange::Cursor(at, Some(low)));
+        }
+        let pages = self.pages.take_changes(|page| Page::of(page, self.runs.within(offsets_of(page)), now));
+        changes.extend(pages.into_iter().map(|(slot, page)| QueueChange::Page(at, slot, page)));
+        if self.stored_cursor != self.cursor {
+            self.stored_cursor = self.cursor;
+            changes.push(QueueChange::Cursor(at, self.cursor));
+        }
+    }
+
+    /// The records that delete the partition from the log.
+    pub(super) fn deletion(&self, at: TopicIdPartition) -> impl Iterator<Item = QueueChange> {
+        let cursor = self.stored_cursor.map(|_| QueueChange::Cursor(at, None));
+        cursor.into_iter().chain(self.pages.stored_slots().map(move |slot| QueueChange::Page(at, slot, None)))
+    }
+
+    /// Adds a run that a scan has found.
+    pub(super) fn add(&mut self, first: i64, run: Run, step: &mut Step<'_>) {
+        self.pages.change(&(first..run.end));
+        self.runs.put(first, run, step.workers);
+    }
+
+    /// Replaces records of one run with what `change` returns. With `None`, they have ended.
+    pub(super) fn replace(
+        &mut self,
+        part: Range<i64>,
+        step: &mut Step<'_>,
+        change: impl FnOnce(Run, &Step<'_>) -> Option<Run>,
+    ) {
+        let Some(run) = self.runs.take(part.clone(), step.workers) else { return };
+        if !planted(Bug::QueueSettlesInMemory) || !matches!(run.state, State::Locked { .. }) {
+            self.pages.change(&part);
+        }
+        let was_dead = matches!(run.state, State::Dead { .. });
+        let Some(run) = change(run, step) else { return };
+        if let Some(died) = DeadRange::of((part.clone(), &run)).filter(|_| !was_dead) {
+            self.cursor.iter_mut().for_each(|cursor| cursor.dead_total += part.end - part.start);
+            if step.settings.dead_letter_topic.is_none() {
+                step.events.push((step.at, Event::Died(died)));
+            }
+        }
+        self.runs.put(part.start, run, step.workers);
+    }
+
+    /// Replaces the runs in a range for which `is_meant` returns `true`. Returns the number of their records.
+    pub(super) fn replace_all(
+        &mut self,
+        range: Range<i64>,
+        step: &mut Step<'_>,
+        mut is_meant: impl FnMut(&Run) -> bool,
+        change: impl Fn(Run, &Step<'_>) -> Option<Run>,
+    ) -> i64 {
+        let parts =
+            Vec::from_iter(self.runs.within(range).filter(|(_, run)| is_meant(run)).map(|(part, _)| part));
+        let records = parts.iter().map(|part| part.end - part.start).sum();
+        parts.into_iter().for_each(|part| self.replace(part, step, &change));
+        records
+    }
+
+    /// Settles the records in a range that `owner` has locked.
+    pub(super) fn settle(
+        &mut self,
+        range: Range<i64>,
+        owner: Owner,
+        outcome: Outcome<'_>,
+        step: &mut Step<'_>,
+    ) -> Settled {
+        let is_unknown = self.cursor.is_none_or(|cursor| range.end > cursor.delivered_end);
+        let mut found = Settled { other: is_unknown.into(), ..Settled::default() };
+        let is_final = matches!(outcome, Outcome::Accept | Outcome::Reject(_));
+        let is_meant = |run: &Run| {
+            let is_owned = match (&run.state, owner) {
+                (State::Dead { .. }, _) => false,
+                (State::Locked { holder, .. }, Owner::Holder(wanted)) => *holder == wanted,
+                (State::Locked { .. }, Owner::Lock(id)) => run.lock == id,
+                // The lock has expired, but nobody else has got the record.
+                (_, Owner::Lock(id)) => is_final && id != 0 && run.lock == id,
+                (_, Owner::Holder(_)) => false,
+            };
+            match run.state {
+                _ if is_owned => found.matched += 1,
+                State::Dead { .. } => found.dead += 1,
+                _ => found.other += 1,
+            }
+            is_owned
+        };
+        self.replace_all(range, step, is_meant, |run, step| after(run, outcome, step));
+        found
+    }
+
+    /// Ends the locks for whose id and holder `is_meant` returns `true`. Returns whether there were any.
+    pub(super) fn end_locks(
+        &mut self,
+        is_meant: impl Fn(u64, Holder) -> bool,
+        outcome: Outcome<'_>,
+        step: &mut Step<'_>,
+    ) -> bool {
+        let meant = self.runs.locked().filter(
+            |(_, run)| matches!(run.state, State::Locked { holder, .. } if is_meant(run.lock, holder)),
+        );
+        let parts = Vec::from_iter(meant.map(|(first, run)| first..run.end));
+        for part in &parts {
+            self.replace(part.clone(), step, |run, step| after(run, outcome, step));
+        }
+        !parts.is_empty()
+    }
+
+    /// Ends the locks and pauses whose time is over. Returns whether a lock has ended.
+    pub(super) fn tick(&mut self, step: &mut Step<'_>) -> bool {
+        self.progress.unreadable_until.take_if(|until| *until <= step.now.steady);
+        let mut has_expired = false;
+        while let Some((_, first)) = self.runs.next_timer().filter(|(until, _)| *until <= step.now.steady) {
+            let Some((_, run)) = self.runs.at_or_after(first) else { break };
+            let part = first..run.end;
+            if matches!(run.state, State::Locked { .. }) {
+                has_expired = true;
+                let outcome = Outcome::Lose(None, "the lock has expired");
+                self.replace(part, step, |run, step| {
+                    after(run, outcome, step).filter(|_| !planted(Bug::QueueForgetsExpired))
+                });
+            } else if let Some(run) = self.runs.take(part, step.workers) {
+                // The page has the end of the pause, so it need not be written.
+                self.runs.put(first, Run { state: step.ready(&run), ..run }, step.workers);
+            }
+        }
+        has_expired
+    }
+
+    /// When [`tick`](Self::tick) must be called next.
+    pub(super) fn next_timer(&self) -> Option<Duration> {
+        self.runs.next_timer().map(|(until, _)| until).into_iter().chain(self.progress.unreadable_until).min()
+    }
+
+    /// Forgets everything from an offset on, so that the next scan begins there.
+    pub(super) fn rewind(&mut self, to: i64, step: &mut Step<'_>) {
+        self.replace_all(to..i64::MAX, step, |_| true, |_, _| None);
+        let before = self.cursor.unwrap_or_default();
+        let epoch = before.epoch.filter(|_| to == before.next);
+        let cursor = Cursor { next: to, epoch, delivered_end: before.delivered_end.min(to), ..before };
+        if self.rewound_to.or(self.stored_cursor).is_some_and(|stored| to < stored.next) {
+            self.rewound_to = Some(cursor);
+        }
+        self.cursor = Some(cursor);
+        self.progress = Progress::new(step);
+    }
+
+    /// Forgets all records, and starts again at an offset.
+    pub(super) fn reset(&mut self, to: i64, step: &mut Step<'_>) {
+        self.rewind(to, step);
+        self.replace_all(0..to, step, |_| true, |_, _| None);
+        self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = to);
+    }
+
+    /// Lets dead records be delivered again. Returns their number.
+    pub(super) fn retry_dead(&mut self, range: Range<i64>, step: &mut Step<'_>) -> i64 {
+        let again =
+            |run| Run { state: State::Ready(Company::Any), deliveries: 0, lock: 0, was_lost: false, ..run };
+        self.replace_all(
+            range,
+            step,
+            |run| matches!(run.state, State::Dead { .. }),
+            |run, _| Some(again(run)),
+        )
+    }
+
+    /// Forgets the oldest dead runs that need no copy, until at most `most` of them are left.
+    pub(super) fn forget_dead(&mut self, most: usize, step: &mut Step<'_>) {
+        let kinds: &[bool] = if step.settings.dead_letter_topic.is_some() { &[true] } else { &[true, false] };
+        while kinds.iter().map(|is_copied| self.runs.dead(*is_copied).len()).sum::<usize>() > most {
+            // Those with a copy can still be found elsewhere.
+            let oldest = kinds.iter().find_map(|is_copied| self.runs.dead(*is_copied).first_key_value());
+            let Some((first, run)) = oldest else { return };
+            self.replace(*first..run.end, step, |_, _| None);
+        }
+    }
+
+    pub(super) fn summary(&self) -> PartitionSummary {
+        let first = self.runs.first_live();
+        let full = (self.runs.len() >= MAX_RANGES).then(|| {
+            format!("the partition has {MAX_RANGES} ranges of unsettled records; it takes in no more until some are settled")
+        });
+        PartitionSummary {
+            start: self.cursor.map(|cursor| first.map_or(cursor.next, |(first, _)| first)),
+            scanned: self.cursor.map_or(0, |cursor| cursor.next),
+            counts: self.runs.counts(),
+            dead_total: self.cursor.map_or(0, |cursor| cursor.dead_total),
+            oldest: first.map(|(_, run)| run.timestamp),
+            problem: self.progress.problem(self.runs.counts()).or(full),
+        }
+    }
+}
+
+/// What becomes of a delivered run. `None`: it has ended.
+fn after(run: Run, outcome: Outcome<'_>, step: &Step<'_>) -> Option<Run> {
+    let dead = |reason: &str| State::Dead { reason: shortened(reason).into(), is_copied: false };
+    let (pause, reason, was_lost) = match outcome {
+        Outcome::Accept => return None,
+        Outcome::Reject(reason) => {
+            return Some(Run { state: dead(&explained("rejected", reason)), lock: 0, ..run });
+        }
+        Outcome::Renew(wanted) => {
+            let State::Locked { holder, duration, .. } = run.state else { return Some(run) };
+            // The worker has survived the record so far, so it may get others again.
+            let (duration, company) = (wanted.unwrap_or(duration), Company::Any);
+            return Some(Run {
+                state: State::Locked { holder, until: step.now.steady + duration, duration, company },
+                ..run
+            });
+        }
+        Outcome::Return => {
+            let run = Run { deliveries: run.deliveries.saturating_sub(1), lock: 0, ..run };
+            return Some(Run { state: step.ready(&run), ..run });
+        }
+        Outcome::Release(pause, reason) => (pause, reason, false),
+        Outcome::Lose(pause, reason) => (pause, reason, true),
+    };
+    let run = Run { was_lost, lock: if was_lost { run.lock } else { 0 }, ..run };
+    let state = match pause.unwrap_or_else(|| step.settings.pause_after(run.deliveries)) {
+        _ if run.deliveries >= step.settings.max_deliveries => {
+            dead(&explained("the last delivery has failed", reason))
+        }
+        Duration::ZERO => step.ready(&run),
+        pause => State::Paused { until: step.now.steady + pause, pause },
+    };
+    Some(Run { state, ..run })
+}
+
+fn explained(what: &str, reason: &str) -> String {
+    if reason.is_empty() { what.to_owned() } else { format!("{what}: {}", shortened(reason)) }
+}
+
+fn shortened(reason: &str) -> &str {
+    let end = (0..=reason.len().min(MAX_REASON_BYTES)).rfind(|end| reason.is_char_boundary(*end));
+    &reason[..end.unwrap_or(0)]
+}

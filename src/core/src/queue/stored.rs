@@ -1,0 +1,266 @@
+//! The records of queues in `__consumer_offsets`.
+//!
+//! A partition's cursor has an offset. A record below it has ended unless a page lists it. Pages are written before a
+//! cursor that advances, and after one that goes back. So each prefix of the log is a state that loses no record.
+
+use super::pages::{PAGE_OFFSETS, offsets_of};
+use super::runs::{Company, Holder, Run, State};
+use super::state::Time;
+use super::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES};
+use crate::access::Reader as Caller;
+use crate::config::Overrides;
+use crate::group::GroupId;
+use crate::group::assignor::TopicIdPartition;
+use crate::group::bytes::{Reader, put_text, put_varint};
+use crate::group::records::{RecordError, pack, unpack};
+use crate::{PartitionId, Timestamp, TopicId, TopicName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+const QUEUE_KEY: i16 = 120;
+const CURSOR_KEY: i16 = 121;
+const PAGE_KEY: i16 = 122;
+const PAGE_FORMAT: u8 = 1;
+/// No partition has as many pages. Loading takes time for each slot below the highest.
+const MAX_SLOTS: u32 = 1 << 21;
+
+// The first byte of a run in a page has its state and these flags.
+const READY: u8 = 0;
+const LOCKED: u8 = 1;
+const PAUSED: u8 = 2;
+const DEAD: u8 = 3;
+const COPIED: u8 = 4;
+const STATE_BITS: u8 = 0x07;
+const HAS_KEY: u8 = 0x08;
+const HAS_LOCK: u8 = 0x10;
+const WAS_LOST: u8 = 0x20;
+
+/// A record of a queue.
+#[derive(Debug, Clone, PartialEq)]
+pub struct QueueRecord {
+    /// The queue's id.
+    pub group: GroupId,
+    /// The change.
+    pub change: QueueChange,
+}
+
+/// The change that one record makes. `None` deletes what the key names.
+#[derive(Debug, Clone, PartialEq)]
+pub enum QueueChange {
+    /// The queue itself.
+    Queue(Option<QueueValue>),
+    /// The cursor of a partition.
+    Cursor(TopicIdPartition, Option<Cursor>),
+    /// The page in a slot of a partition.
+    Page(TopicIdPartition, u32, Option<Page>),
+}
+
+/// The stored state of the queue itself.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct QueueValue {
+    /// The settings that are set.
+    pub overrides: Overrides,
+    /// Whether one of Kafka's clients has created the queue.
+    pub is_from_kafka: bool,
+    /// The caller who has named the dead-letter topic. Copies need its rights. `None`: access was not checked.
+    pub dead_letter_owner: Option<Caller>,
+    /// The topics that the queue reads, each with its id and number of partitions when the queue began to read it.
+    /// The start position applies to only these partitions.
+    pub topics: BTreeMap<TopicName, Option<(TopicId, i32)>>,
+}
+
+/// How far a queue has come in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Cursor {
+    /// The offset at which the next scan begins.
+    pub next: i64,
+    /// The leader epoch of the record before it, if it is known.
+    pub epoch: Option<i32>,
+    /// No record from this offset on was delivered.
+    pub delivered_end: i64,
+    /// How many records have died.
+    pub dead_total: i64,
+}
+
+/// The encoded runs of one page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Page(Vec<u8>);
+
+impl QueueRecord {
+    /// Encodes the key and the value.
+    pub fn encode(self) -> (Vec<u8>, Option<Vec<u8>>) {
+        let (kind, at, slot, value) = match self.change {
+            QueueChange::Queue(value) => (QUEUE_KEY, None, None, value.as_ref().map(pack)),
+            QueueChange::Cursor(at, cursor) => (CURSOR_KEY, Some(at), None, cursor.as_ref().map(pack)),
+            QueueChange::Page(at, slot, page) => (PAGE_KEY, Some(at), Some(slot), page.map(|page| page.0)),
+        };
+        let mut key = kind.to_be_bytes().to_vec();
+        put_text(&mut key, self.group.as_str());
+        if let Some(at) = at {
+            key.extend(at.topic.0.into_iter().chain(at.partition.get().to_be_bytes()));
+        }
+        key.extend(slot.into_iter().flat_map(u32::to_be_bytes));
+        (key, value)
+    }
+
+    /// Decodes a record from its key and value.
+    ///
+    /// Errors: the record is of another kind, or damaged.
+    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<QueueRecord, RecordError> {
+        let mut key = Reader::new(key);
+        let kind = i16::from_be_bytes(key.take()?);
+        if ![QUEUE_KEY, CURSOR_KEY, PAGE_KEY].contains(&kind) {
+            return Err(RecordError::UnknownKind(kind));
+        }
+        let group =
+            GroupId::of_any_protocol(key.text()?).map_err(|_| RecordError::Malformed("the queue's id"))?;
+        let change = if kind == QUEUE_KEY {
+            QueueChange::Queue(value.map(unpack).transpose()?)
+        } else {
+            let at = TopicIdPartition {
+                topic: TopicId(key.take()?),
+                partition: PartitionId(i32::from_be_bytes(key.take()?)),
+            };
+            if kind == CURSOR_KEY {
+                let cursor: Option<Cursor> = value.map(unpack).transpose()?;
+                check(cursor.is_none_or(|cursor| cursor.next >= 0 && cursor.delivered_end >= 0), "a cursor")?;
+                QueueChange::Cursor(at, cursor)
+            } else {
+                let (slot, page) = (u32::from_be_bytes(key.take()?), value.map(|bytes| Page(bytes.to_vec())));
+                check(slot < MAX_SLOTS, "the slot of a page")?;
+                page.as_ref().map(|page| page.runs(Time::default())).transpose()?;
+                QueueChange::Page(at, slot, page)
+            }
+        };
+        check(key.is_empty(), "bytes follow the key")?;
+        Ok(QueueRecord { group, change })
+    }
+}
+
+fn check(is_valid: bool, what: &'static str) -> Result<(), RecordError> {
+    is_valid.then_some(()).ok_or(RecordError::Malformed(what))
+}
+
+impl Page {
+    /// The page with this number and these runs. `None` if there are none. All its runs get the timestamp and the size
+    /// of the first.
+    pub(super) fn of<'a>(
+        number: i64,
+        runs: impl Iterator<Item = (Range<i64>, &'a Run)>,
+        now: Time,
+    ) -> Option<Page> {
+        let mut runs = runs.peekable();
+        let (_, first) = runs.peek()?;
+        let mut bytes = vec![PAGE_FORMAT];
+        bytes.extend([number, first.timestamp.as_millis()].into_iter().flat_map(i64::to_be_bytes));
+        bytes.extend(first.record_bytes.to_be_bytes());
+        let start = offsets_of(number).start;
+        while let Some((mut offsets, run)) = runs.next() {
+            let is_same = |other: &Run| {
+                (&run.state, run.deliveries, run.lock, run.was_lost, run.key)
+                    == (&other.state, other.deliveries, other.lock, other.was_lost, other.key)
+            };
+            while let Some((more, _)) =
+                runs.next_if(|(more, other)| more.start == offsets.end && is_same(other))
+            {
+                offsets.end = more.end;
+            }
+            bytes.extend([offsets.start - start, offsets.end - 1 - start].map(|index| index as u8));
+            put_run(&mut bytes, run, now);
+        }
+        Some(Page(bytes))
+    }
+
+    /// The page's number and its runs. Each lock begins again `now`.
+    pub(super) fn runs(&self, now: Time) -> Result<(i64, Vec<(i64, Run)>), RecordError> {
+        let mut bytes = Reader::new(&self.0);
+        check(bytes.take()? == [PAGE_FORMAT], "the format of a page")?;
+        let number = i64::from_be_bytes(bytes.take()?);
+        check((0..i64::MAX / PAGE_OFFSETS).contains(&number), "the number of a page")?;
+        let sizes = (Timestamp(i64::from_be_bytes(bytes.take()?)), u32::from_be_bytes(bytes.take()?));
+        let (start, mut runs) = (offsets_of(number).start, Vec::<(i64, Run)>::new());
+        while !bytes.is_empty() {
+            let [first, last] = bytes.take()?.map(|index| start + i64::from(index));
+            check(
+                first <= last && runs.last().is_none_or(|(_, run)| run.end <= first),
+                "the runs of a page",
+            )?;
+            runs.push((first, read_run(&mut bytes, last + 1, sizes, now)?));
+        }
+        Ok((number, runs))
+    }
+}
+
+fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
+    let state = match run.state {
+        State::Ready(_) => READY,
+        State::Locked { .. } => LOCKED,
+        State::Paused { .. } => PAUSED,
+        State::Dead { is_copied, .. } => {
+            if is_copied {
+                COPIED
+            } else {
+                DEAD
+            }
+        }
+    };
+    let flags = [(run.key.is_some(), HAS_KEY), (run.lock != 0, HAS_LOCK), (run.was_lost, WAS_LOST)];
+    to.push(flags.into_iter().filter(|(is_set, _)| *is_set).fold(state, |all, (_, flag)| all | flag));
+    put_varint(to, run.deliveries.into());
+    to.extend(run.key.into_iter().flat_map(u32::to_be_bytes));
+    to.extend(Some(run.lock).filter(|lock| *lock != 0).into_iter().flat_map(u64::to_be_bytes));
+    match &run.state {
+        State::Ready(_) => {}
+        State::Locked { holder, duration, .. } => {
+            to.extend([holder.worker, holder.session].into_iter().flat_map(u64::to_be_bytes));
+            put_varint(to, duration.as_millis() as u32);
+        }
+        State::Paused { until, pause } => {
+            let due = now.wall.saturating_add_millis(until.saturating_sub(now.steady).as_millis() as i64);
+            to.extend(due.as_millis().to_be_bytes());
+            put_varint(to, pause.as_millis() as u32);
+        }
+        State::Dead { reason, .. } => put_text(to, reason),
+    }
+}
+
+fn read_run(
+    bytes: &mut Reader<'_>,
+    end: i64,
+    (timestamp, record_bytes): (Timestamp, u32),
+    now: Time,
+) -> Result<Run, RecordError> {
+    let [flags] = bytes.take()?;
+    let deliveries =
+        u16::try_from(bytes.varint()?).map_err(|_| RecordError::Malformed("a count of deliveries"))?;
+    let key = (flags & HAS_KEY != 0).then(|| bytes.take().map(u32::from_be_bytes)).transpose()?;
+    let lock =
+        (flags & HAS_LOCK != 0).then(|| bytes.take().map(u64::from_be_bytes)).transpose()?.unwrap_or(0);
+    let state = match flags & STATE_BITS {
+        READY => State::Ready(Company::Any),
+        LOCKED => {
+            let holder = Holder {
+                worker: u64::from_be_bytes(bytes.take()?),
+                session: u64::from_be_bytes(bytes.take()?),
+            };
+            let duration = Duration::from_millis(bytes.varint()? as u64).min(*LOCK_DURATIONS.end());
+            State::Locked { holder, until: now.steady + duration, duration, company: Company::Any }
+        }
+        PAUSED => {
+            let left =
+                Timestamp(i64::from_be_bytes(bytes.take()?)).millis_since(now.wall).max(0).unsigned_abs();
+            let pause = Duration::from_millis(bytes.varint()? as u64).min(MAX_PAUSE);
+            // With a wrong clock, the record waits no longer than its whole pause.
+            State::Paused { until: now.steady + pause.min(Duration::from_millis(left)), pause }
+        }
+        state @ (DEAD | COPIED) => {
+            let reason = bytes.text()?;
+            check(reason.len() <= MAX_REASON_BYTES, "a reason")?;
+            State::Dead { reason: reason.into(), is_copied: state == COPIED }
+        }
+        _ => return Err(RecordError::Malformed("the state of a run")),
+    };
+    Ok(Run { end, state, deliveries, lock, was_lost: flags & WAS_LOST != 0, key, timestamp, record_bytes })
+}
