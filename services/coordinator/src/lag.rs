@@ -5,6 +5,7 @@
 //! includes everything that was written before.
 
 pub mod extents;
+pub mod queues;
 mod snapshot;
 
 pub use snapshot::{GroupSize, KnownLag, LagSnapshot, PartitionLag};
@@ -105,8 +106,8 @@ async fn take_snapshot(node: &Node) -> LagSnapshot {
     let with_records = with_records(all, &extents).collect();
     partitions.sort_by(|a, b| (&a.group, &a.at).cmp(&(&b.group, &b.at)));
     groups.sort_by(|a, b| a.id.cmp(&b.id));
-    let now = node.now();
-    let mut snapshot = LagSnapshot { taken_at: Some(now.wall), groups, partitions, with_records };
+    let (queues, now) = (queues::figures(node).await, node.now());
+    let mut snapshot = LagSnapshot { taken_at: Some(now.wall), groups, partitions, with_records, queues };
     snapshot.learn(&extents, &before, now.mono);
     snapshot
 }

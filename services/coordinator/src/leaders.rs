@@ -26,6 +26,8 @@ pub enum ChannelUse {
     ShortCalls,
     /// The ends of transactions.
     Markers,
+    /// The scans and copies of queues.
+    Queues,
 }
 
 impl ChannelUse {

@@ -26,6 +26,8 @@ mod markers;
 mod membership;
 pub mod metrics;
 mod node;
+mod queue_metrics;
+mod queue_orders;
 mod reply_queue;
 mod seams;
 mod serving;

@@ -4,6 +4,7 @@ use crate::budget::{BUDGET_UNIT, units};
 use crate::counters::Counters;
 use crate::lag::LagSnapshot;
 use crate::node::Node;
+use crate::queue_metrics as queues;
 use crate::transactions::metrics as transactions;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -83,7 +84,7 @@ static CLOCK: Family = Family::gauge(
 );
 
 /// The metrics of a coordinator.
-pub static FAMILIES: [&Family; 19] = [
+pub static FAMILIES: [&Family; 25] = [
     &SHARDS,
     &GROUPS,
     &WITHOUT_SERIES,
@@ -97,6 +98,12 @@ pub static FAMILIES: [&Family; 19] = [
     &IN_FLIGHT,
     &IN_FLIGHT_LIMIT,
     &CLOCK,
+    &queues::RECORDS,
+    &queues::BACKLOG,
+    &queues::OLDEST,
+    &queues::DEAD,
+    &queues::PROBLEM,
+    &queues::WORKERS,
     &transactions::OPEN,
     &transactions::OLDEST,
     &transactions::ENDED,
@@ -149,7 +156,7 @@ fn collect(snapshot: &LagSnapshot, now: Duration, samples: &mut Samples<'_>) {
     }
     states.iter().for_each(|(state, count)| samples.count(&GROUPS, &[state], *count));
     let (mut group_series, mut partition_series) = (MAX_GROUP_SERIES, MAX_PARTITION_SERIES);
-    let (mut only_sums, mut nothing) = (0, 0);
+    let (mut only_sums, mut nothing) = (0, queues::collect(&snapshot.queues, samples));
     for group in &snapshot.groups {
         let (id, partitions) = (group.id.as_str(), snapshot.of(&group.id));
         let topics = snapshot.by_topic(partitions, now);

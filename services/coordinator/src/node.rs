@@ -8,6 +8,7 @@ use crate::leaders::Leaders;
 use crate::mailboxes::{Mailboxes, Message};
 use crate::markers::MarkerSender;
 use crate::membership::Membership;
+use crate::queue_orders::{MAX_BUSY_ORDERS, MAX_WAITING_SCANS};
 use crate::serving::AppendStreams;
 use crate::shard::{CallId, ClusterTopics, Now, ShardCall, ShardId};
 use crate::transactions::{TransactionCall, TransactionMetrics};
@@ -15,8 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_client::controllers::{ClusterClock, Controllers, MetadataStore};
 use thalweg_client::trace::Tracing;
-use thalweg_core::Moment;
 use thalweg_core::metadata::MetadataImage;
+use thalweg_core::{BrokerId, Moment};
 use thalweg_runtime::Shutdown;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -58,6 +59,8 @@ pub struct Node {
     /// The free part of the reply budget [`REPLIES_BYTES`], in the same
     /// units.
     pub reply_budget: Arc<Semaphore>,
+    /// Limits the scans of queues that wait for records.
+    pub waiting_scans: Semaphore,
     /// The lag of the groups.
     pub lag: Lag,
     /// Counters for metrics.
@@ -66,6 +69,7 @@ pub struct Node {
     pub tracing: Tracing,
     /// Stops all parts.
     pub shutdown: Shutdown,
+    busy_orders: [Semaphore; 16],
     calls: AtomicU64,
 }
 
@@ -97,6 +101,8 @@ impl Node {
             transaction_metrics: TransactionMetrics::default(),
             counters: Counters::default(),
             calls: AtomicU64::new(1),
+            waiting_scans: Semaphore::new(MAX_WAITING_SCANS),
+            busy_orders: std::array::from_fn(|_| Semaphore::new(MAX_BUSY_ORDERS)),
             tracing: Tracing::of_process(env!("CARGO_PKG_NAME")),
             config,
             endpoint,
@@ -126,6 +132,11 @@ impl Node {
             ShardId::Groups(shard) => _ = self.groups.send(shard, Message::Cancel(calls)),
             ShardId::Transactions(shard) => _ = self.transactions.send(shard, Message::Cancel(calls)),
         }
+    }
+
+    /// Limits the other orders of queues to a broker. Few brokers share a limit, so one that hangs holds up few others.
+    pub fn busy_orders(&self, broker: BrokerId) -> &Semaphore {
+        &self.busy_orders[broker.get().unsigned_abs() as usize % self.busy_orders.len()]
     }
 
     /// The time for the shards.

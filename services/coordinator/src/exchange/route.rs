@@ -20,6 +20,7 @@ use thalweg_proto::access::principal;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call as WireCall;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, v1};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -82,7 +83,11 @@ pub fn dispatch(
                 let shard = shard_for(group.as_str(), shards);
                 queue.add_call(id, ShardId::Groups(shard), call);
                 let responder = match &what {
-                    ShardCall::DescribeGroup(_) => complete_description(node, responder),
+                    ShardCall::Queue {
+                        request: internal::QueueCall { step: Some(Step::Describe(_)), .. },
+                        ..
+                    }
+                    | ShardCall::DescribeGroup(_) => complete_description(node, responder),
                     _ => responder,
                 };
                 by_shard.entry(shard).or_default().push(Call { id: call, what, responder, until });
@@ -188,6 +193,10 @@ fn parse_call(
         WireCall::Classic(request) => {
             (group(&request.group_id, "group_id")?, ShardCall::Classic { request, client })
         }
+        WireCall::Queue(request) => {
+            let id = group(&request.group_id, "group_id")?;
+            (id.clone(), ShardCall::Queue { id, request, client })
+        }
         WireCall::CommitOffsets(request) => {
             let (group, member) = (group(&request.group_id, "group_id")?, request.member_id.clone());
             about_offsets(for_member(group, member, client.reader, ShardCall::CommitOffsets(request)))
@@ -284,6 +293,13 @@ fn complete_description(node: &Arc<Node>, responder: Responder) -> Responder {
                     lag::complete(&node.lag, group, since).await;
                 }
                 Ok(Reply::DescribeGroup(response))
+            }
+            Ok(Reply::Queue(mut reply)) => {
+                if let Some(queue) = &mut reply.description {
+                    queue.coordinator_id = node.config.node_id.get();
+                    lag::queues::complete(&node.lag, queue.partitions.iter_mut(), since).await;
+                }
+                Ok(Reply::Queue(reply))
             }
             told => told,
         };

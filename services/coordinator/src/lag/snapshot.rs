@@ -1,6 +1,7 @@
 //! The lag of all groups at one point in time. If a leader does not answer, the last known lag is kept for a
 //! while.
 
+use super::queues::QueueFigures;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_core::group::{GroupId, total_lag};
@@ -21,6 +22,8 @@ pub struct LagSnapshot {
     pub partitions: Vec<PartitionLag>,
     /// The partitions that are not known to be empty, of all topics in `partitions`, in order.
     pub with_records: Vec<TopicPartition>,
+    /// The queues.
+    pub queues: Vec<QueueFigures>,
 }
 
 /// The size of one group.

@@ -4,12 +4,19 @@ use super::hosted::HostedShard;
 use super::machine::{CallResult, Encoded, ShardMachine, ShardRequest};
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
+use crate::queue_orders::carry_out;
 use crate::shard::{CallId, ClusterTopics, Now, Output, Shard, ShardCall, WriteId, record_bytes};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::group::records::RecordError;
+use thalweg_core::metadata::command::Refusal;
+use thalweg_core::queue::QueueRecord;
 use thalweg_core::{LeaseEpoch, PartitionId};
+use tokio::task::JoinSet;
+
+/// The bytes that a write of a queue counts for. Its records are made later.
+const QUEUE_WRITE_BYTES: usize = 256;
 
 /// The groups of one partition of `__consumer_offsets`.
 #[derive(Debug)]
@@ -18,6 +25,8 @@ pub struct Groups {
     out: Output,
     /// The approximate bytes of the records in `out`.
     backlog: usize,
+    /// The orders of queues that are under way. They end with the shard.
+    orders: JoinSet<()>,
 }
 
 impl ShardRequest for ShardCall {
@@ -39,8 +48,10 @@ impl Groups {
     fn step(&mut self, step: impl FnOnce(&mut Shard, &mut Output)) {
         let before = self.out.writes.len();
         step(&mut self.shard, &mut self.out);
-        let records = self.out.writes[before..].iter().flat_map(|(_, records)| records);
-        self.backlog += records.map(record_bytes).sum::<usize>();
+        for (_, records) in &self.out.writes[before..] {
+            self.backlog +=
+                if records.is_empty() { QUEUE_WRITE_BYTES } else { records.iter().map(record_bytes).sum() };
+        }
     }
 }
 
@@ -64,6 +75,11 @@ impl ShardMachine for Groups {
 
     fn cancel(&mut self, id: CallId, topics: &ClusterTopics, now: Now) {
         self.handle(id, ShardCall::Cancel, topics, now);
+    }
+
+    fn expire(&mut self, id: CallId) -> Option<Refusal> {
+        self.shard.forget_waiter(id);
+        None
     }
 
     fn topics_changed(&mut self, topics: &Arc<ClusterTopics>, now: Now) {
@@ -91,7 +107,8 @@ impl ShardMachine for Groups {
         let writes = std::mem::take(&mut self.out.writes);
         let upto = writes.last().map(|(id, _)| *id)?;
         let records = writes.into_iter().flat_map(|(_, records)| records);
-        Some((upto, records.map(|record| record.encode()).collect()))
+        let of_queues = self.shard.take_queue_records().into_iter().map(QueueRecord::encode);
+        Some((upto, records.map(|record| record.encode()).chain(of_queues).collect()))
     }
 
     fn has_writes(&self) -> bool {
@@ -110,14 +127,18 @@ impl ShardMachine for Groups {
 impl HostedShard for Groups {
     fn new(at: PartitionId, _: LeaseEpoch, node: &Node) -> Groups {
         let shard = Shard::new(at, node.config.groups.clone());
-        Groups { shard, out: Output::default(), backlog: 0 }
+        Groups { shard, out: Output::default(), backlog: 0, orders: JoinSet::new() }
     }
 
     fn mailboxes(node: &Node) -> &Mailboxes<ShardCall> {
         &node.groups
     }
 
-    fn pass_on(&mut self, node: &Node) {
+    fn pass_on(&mut self, node: &Arc<Node>) {
+        while self.orders.try_join_next().is_some() {}
+        for order in self.out.orders.drain(..) {
+            self.orders.spawn(carry_out(Arc::clone(node), self.shard.at(), order));
+        }
         node.counters.count(std::mem::take(&mut self.out.counts));
     }
 }

@@ -3,6 +3,7 @@
 use super::machine::ShardMachine;
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
+use std::sync::Arc;
 use thalweg_core::{LeaseEpoch, PartitionId};
 
 /// A shard that this coordinator can serve.
@@ -12,5 +13,5 @@ pub trait HostedShard: ShardMachine {
     /// The mailboxes of all shards of this kind.
     fn mailboxes(node: &Node) -> &Mailboxes<Self::Call>;
     /// Passes on what is neither a record nor a reply. Called after each step.
-    fn pass_on(&mut self, node: &Node);
+    fn pass_on(&mut self, node: &Arc<Node>);
 }

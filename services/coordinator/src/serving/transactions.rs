@@ -4,6 +4,7 @@ use super::hosted::HostedShard;
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
 use crate::transactions::{TransactionCall, TransactionShard};
+use std::sync::Arc;
 use thalweg_core::{LeaseEpoch, PartitionId};
 
 impl HostedShard for TransactionShard {
@@ -17,7 +18,7 @@ impl HostedShard for TransactionShard {
         &node.transactions
     }
 
-    fn pass_on(&mut self, node: &Node) {
+    fn pass_on(&mut self, node: &Arc<Node>) {
         self.report(&node.transaction_metrics, &node.tracing);
         for order in self.take_orders() {
             node.markers.send(order);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_core::access::Reader;
 use thalweg_core::group::{GroupId, GroupRecord, MemberEpoch, TransactionEnd, encode_transaction_end};
 use thalweg_core::metadata::command::Refusal;
+use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
 use thalweg_core::{PartitionId, ProducerId, Timestamp};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -125,13 +126,56 @@ pub enum ShardCall {
     DeleteGroup(v1::DeleteGroupsRequest),
     /// `GroupService.DeleteOffsets`.
     DeleteOffsets(v1::DeleteOffsetsRequest),
+    /// A call about a queue.
+    Queue {
+        /// The queue.
+        id: GroupId,
+        /// The call.
+        request: internal::QueueCall,
+        /// The client.
+        client: ClientOfCall,
+    },
+    /// The result of an order of this queue. It has no answer.
+    QueueResult(GroupId, QueueResult),
     /// The caller of the heartbeat or `FetchOffsets` with this call id is gone. If the call is held, it is
     /// not answered, and the member's session counts from now. `Cancel` itself has no answer. A call whose
     /// answer waits for a write is still answered.
     Cancel,
 }
 
+/// An order of a queue, for the leader of a partition.
+#[derive(Debug, Clone, PartialEq)]
+pub struct QueueOrder {
+    /// The queue.
+    pub group: GroupId,
+    /// The order.
+    pub order: Order,
+    /// The caller whose rights a copy needs. `None`: it needs none.
+    pub owner: Option<Reader>,
+}
+
+/// An order of a queue with its result, or with the reason why it has failed.
+#[derive(Debug, Clone, PartialEq)]
+pub enum QueueResult {
+    /// A scan.
+    Scan(ScanOrder, Result<ScanResult, String>),
+    /// A copy, and the offset up to which it has come.
+    Copy(CopyOrder, Result<i64, String>),
+}
+
 impl ShardCall {
+    /// The id of the group, if the call is only for consumer groups.
+    pub(super) fn consumer_group(&self) -> Option<&str> {
+        match self {
+            ShardCall::Heartbeat { request, .. } => Some(&request.group_id),
+            ShardCall::Classic { request, .. } => Some(&request.group_id),
+            ShardCall::CommitOffsets(request) => Some(&request.group_id),
+            ShardCall::CommitTransactionOffsets(request) => Some(&request.commit.as_ref()?.group_id),
+            ShardCall::DescribeGroup(request) => request.group_ids.first().map(String::as_str),
+            _ => None,
+        }
+    }
+
     /// The approximate size of the call in bytes.
     pub fn bytes(&self) -> usize {
         let own = std::mem::size_of::<ShardCall>();
@@ -148,7 +192,11 @@ impl ShardCall {
             ShardCall::FetchOffsets { request, .. } => request.encoded_len(),
             ShardCall::ListGroups(request) => request.encoded_len(),
             ShardCall::DescribeGroup(request) => request.encoded_len(),
-            ShardCall::DescribeOffsets(_) | ShardCall::ListOffsetTransactions | ShardCall::Cancel => 0,
+            ShardCall::Queue { request, client, .. } => request.encoded_len() + client.host.len(),
+            ShardCall::DescribeOffsets(_)
+            | ShardCall::ListOffsetTransactions
+            | ShardCall::QueueResult(..)
+            | ShardCall::Cancel => 0,
             ShardCall::DeleteGroup(request) => request.encoded_len(),
             ShardCall::DeleteOffsets(request) => request.encoded_len(),
         }
@@ -173,7 +221,14 @@ impl ShardCall {
             | ShardCall::DescribeOffsets(_)
             | ShardCall::DeleteGroup(_)
             | ShardCall::DeleteOffsets(_) => true,
-            ShardCall::ListGroups(_) | ShardCall::ListOffsetTransactions | ShardCall::Cancel => false,
+            ShardCall::Queue { request, .. } => {
+                use internal::queue_call::Step;
+                !matches!(request.step, Some(Step::Describe(_) | Step::ListDead(_)))
+            }
+            ShardCall::ListGroups(_)
+            | ShardCall::ListOffsetTransactions
+            | ShardCall::QueueResult(..)
+            | ShardCall::Cancel => false,
         }
     }
 }
@@ -203,10 +258,12 @@ impl ShardRecord {
 #[derive(Debug, Default)]
 pub struct Output {
     /// Records to write. The records of one write belong together, but a group can be loaded from any prefix
-    /// of all records.
+    /// of all records. The caller adds those of [`take_queue_records`](super::Shard::take_queue_records).
     pub writes: Vec<(WriteId, Vec<ShardRecord>)>,
     /// Replies to send.
     pub replies: Vec<(CallId, Result<Reply, Refusal>)>,
+    /// Orders to carry out. Each needs a [`ShardCall::QueueResult`].
+    pub orders: Vec<QueueOrder>,
     /// Counts for metrics. The caller takes them.
     pub counts: Counts,
 }

@@ -22,6 +22,7 @@ impl Shard {
         call: CallId,
         request: &v1::ListGroupsRequest,
         topics: &dyn ImageTopics,
+        now: Now,
         out: &mut Output,
     ) {
         let wanted =
@@ -34,8 +35,8 @@ impl Shard {
             }
             read.partitions.iter().any(|partition| partition.topic == request.topic)
         };
-        let of_topic =
-            self.groups.iter().filter(|(id, entry)| request.topic.is_empty() || reads(id, &entry.group));
+        let consumers = self.groups.iter().filter(|_| request.wants(v1::GroupKind::Consumer));
+        let of_topic = consumers.filter(|(id, entry)| request.topic.is_empty() || reads(id, &entry.group));
         let listed = of_topic.filter_map(|(id, entry)| {
             let state = wire::state(entry.state());
             let members =
@@ -45,8 +46,12 @@ impl Shard {
                 state: state as i32,
                 members,
                 protocol_type: entry.classic.protocol_type().to_owned(),
+                ..Default::default()
             })
         });
+        let queues = self.listed_queues(&request.topic, now);
+        let listed =
+            listed.chain(queues.filter(|queue| request.wants(v1::GroupKind::Queue) && wanted(queue.state())));
         let reply =
             Reply::ListGroups(v1::ListGroupsResponse { groups: listed.collect(), ..Default::default() });
         out.replies.push((call, Ok(reply)));
@@ -123,14 +128,13 @@ impl Shard {
             Ok(id) => id,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
-        let error = match self.check_not_classic(&id).and_then(|()| self.known_group(&id)?.delete()) {
-            Ok(changes) => {
-                self.apply(&id, changes, topics, now, out);
-                None
-            }
-            Err(refusal) => Some(refusal),
+        let deleted = if self.queues.has(id.as_str()) {
+            self.delete_queue(&id, now, out)
+        } else {
+            let changes = self.check_not_classic(&id).and_then(|()| self.known_group(&id)?.delete());
+            changes.map(|changes| self.apply(&id, changes, topics, now, out))
         };
-        let results = vec![result(&id, None, error)];
+        let results = vec![result(&id, None, deleted.err())];
         self.answer(&id, call, Ok(Reply::DeleteGroup(v1::DeleteGroupsResponse { results })), out);
     }
 }

@@ -31,6 +31,7 @@ mod held_reads;
 mod mixed;
 mod offsets;
 mod pending_replies;
+mod queues;
 mod size;
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,10 @@ mod topics;
 mod transactions;
 mod wire;
 
-pub use call::{CallId, ClientOfCall, Counts, Now, Output, Rules, ShardCall, ShardId, ShardRecord, WriteId};
+pub use call::{
+    CallId, ClientOfCall, Counts, Now, Output, QueueOrder, QueueResult, Rules, ShardCall, ShardId,
+    ShardRecord, WriteId,
+};
 pub use config::GroupConfig;
 pub use size::record_bytes;
 pub use topics::{ClusterTopics, ImageTopics, Patterns};
@@ -48,6 +52,7 @@ pub use topics::{ClusterTopics, ImageTopics, Patterns};
 use group_entry::GroupEntry;
 use held_reads::HeldReads;
 use pending_replies::{PendingReplies, PendingReply};
+use queues::Queues;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +61,8 @@ use thalweg_core::group::{Group, GroupId, GroupRecord, MemberId, TRANSACTION_END
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_core::queue::QueueRecord;
+use thalweg_core::{ErrorCode, PartitionId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use timers::Timers;
 use transactions::Transactions;
@@ -67,6 +73,7 @@ pub struct Shard {
     at: PartitionId,
     config: GroupConfig,
     groups: BTreeMap<GroupId, GroupEntry>,
+    queues: Queues,
     timers: Timers,
     replies: PendingReplies,
     /// The member of each held heartbeat.
@@ -96,6 +103,7 @@ impl Shard {
             at,
             config,
             groups: BTreeMap::new(),
+            queues: Queues::default(),
             timers: Timers::default(),
             replies: PendingReplies::default(),
             held: HashMap::new(),
@@ -152,7 +160,12 @@ impl Shard {
                 }
                 return Ok(());
             }
-            Err(RecordError::UnknownKind(_)) => return Ok(()),
+            Err(RecordError::UnknownKind(_)) => {
+                return match QueueRecord::decode(key, value).map(|record| self.queues.replay(record)) {
+                    Err(RecordError::UnknownKind(_)) => Ok(()),
+                    result => result,
+                };
+            }
             Err(error) => return Err(error),
         };
         let entry = self.groups.entry(record.group.clone()).or_default();
@@ -184,7 +197,22 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
+        if let Some(group) = call.consumer_group().filter(|group| self.queues.has(group)) {
+            let message = format!(
+                "{group} is a queue, and not a consumer group; use another id, or the calls for queues"
+            );
+            return out
+                .replies
+                .push((id, Err(Refusal::field(ErrorCode::WrongGroupKind, "group_id", message))));
+        }
         match call {
+            ShardCall::Queue { id: queue, request, client } => {
+                self.queue_call(id, (queue, request, client), topics, now, out)
+            }
+            ShardCall::QueueResult(queue, result) => self.queue_result(&queue, result, topics, now, out),
+            ShardCall::DeleteOffsets(request) if self.queues.has(&request.group_id) => {
+                self.delete_queue_offsets(id, &request, topics, now, out)
+            }
             ShardCall::OfKafka(call) => self.handle_by(Rules::Kafka, id, *call, topics, now, out),
             ShardCall::Heartbeat { request, client } => self.heartbeat(id, request, client, topics, now, out),
             ShardCall::Classic { request, client } => self.classic(id, request, client, topics, now, out),
@@ -207,7 +235,7 @@ impl Shard {
                 self.fetch_offsets(id, (request, rules), until, topics, now, out)
             }
             ShardCall::ListOffsetTransactions => self.list_offset_transactions(id, out),
-            ShardCall::ListGroups(request) => self.list_groups(id, &request, topics, out),
+            ShardCall::ListGroups(request) => self.list_groups(id, &request, topics, now, out),
             ShardCall::DescribeGroup(request) => self.describe_group(id, &request, topics, out),
             ShardCall::DescribeOffsets(group) => self.describe_offsets(id, &group, topics, out),
             ShardCall::DeleteGroup(request) => self.delete_group(id, &request, topics, now, out),
@@ -215,17 +243,26 @@ impl Shard {
             ShardCall::Cancel => {
                 self.cancel(id, now);
                 self.take_read(id);
+                if self.forget_waiter(id) {
+                    out.replies.push((id, Ok(Reply::Queue(Box::default()))));
+                }
             }
         }
     }
 
     /// When [`tick`](Shard::tick) must be called next, as [`Now::mono`]. `None`: no timer is set.
     pub fn next_wake(&self) -> Option<Duration> {
-        self.timers.next()
+        self.timers.next().into_iter().chain(self.queues.next_wake()).min()
+    }
+
+    /// The records for the changes of queues. They belong to the last write that was output.
+    pub fn take_queue_records(&mut self) -> Vec<QueueRecord> {
+        self.queues.take_records()
     }
 
     /// Extends all sessions by the time for which the caller stood still. Members could not be heard then.
     pub fn postpone(&mut self, by: Duration) {
+        self.queues.postpone(by);
         self.groups.values_mut().for_each(|entry| entry.classic.postpone(by));
         let of = |(group, entry): (&GroupId, &GroupEntry)| {
             let group = group.clone();
@@ -243,6 +280,7 @@ impl Shard {
     /// All writes up to and including `upto` are durable. Outputs the replies that waited for them. The
     /// sessions of these members begin now.
     pub fn durable(&mut self, upto: WriteId, now: Now, out: &mut Output) {
+        self.queues.durable(upto, now, out);
         for answer in self.replies.durable(upto) {
             if let Some((group, member)) = &answer.member {
                 self.with_session(group, member, |session, member| {

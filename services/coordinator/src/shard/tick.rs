@@ -18,6 +18,7 @@ impl Shard {
     /// [`topics_changed`](Shard::topics_changed) next, before the first call is handled.
     pub fn start(&mut self, now: Now) {
         self.started = now.mono;
+        self.start_queues(now);
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let Some(entry) = self.groups.get_mut(&id) else { continue };
@@ -48,6 +49,7 @@ impl Shard {
     pub fn tick(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let mut gone: BTreeMap<GroupId, Vec<MemberId>> = BTreeMap::new();
         let mut assign: Vec<GroupId> = Vec::new();
+        self.tick_queues(topics, now, out);
         for timer in self.timers.due(now.mono) {
             match timer {
                 Timer::Topics => self.topics_changed(topics, now, out),
@@ -67,6 +69,8 @@ impl Shard {
                         classic.tick(limits, now.mono, effects)
                     });
                 }
+                Timer::Queue(queue) => self.check_queue(&queue, topics, now, out),
+                Timer::Waiter(call) => self.end_wait(call, now, out),
                 Timer::Read(call) => self.refuse_read(call, out),
                 Timer::Assign(group) => {
                     if let Some(entry) = self.groups.get_mut(&group) {
@@ -173,6 +177,7 @@ impl Shard {
             let all = removed.chain(changed.iter().map(|(name, ..)| name));
             names = same_rights.then(|| all.cloned().collect());
         }
+        self.queues_follow_topics(topics, now, out);
         let is_affected =
             |group: &Group| names.as_ref().is_none_or(|names| group.may_read_any(names, topics));
         let affected = self.groups.iter().filter(|(_, entry)| is_affected(&entry.group));

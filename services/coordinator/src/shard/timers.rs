@@ -21,6 +21,10 @@ pub(super) enum Timer {
     Classic(GroupId),
     /// Answer a read that has waited too long for offsets of an open transaction.
     Read(CallId),
+    /// Check a queue.
+    Queue(GroupId),
+    /// Answer a call that has waited in vain for records of a queue.
+    Waiter(CallId),
 }
 
 /// The timers, ordered by time. To move a timer, the caller must remember its time.

@@ -1,0 +1,123 @@
+//! Carries out the orders of queues at the leaders of their partitions, and gives the results back to the shard.
+
+use crate::leaders::ChannelUse;
+use crate::mailboxes::Message;
+use crate::node::Node;
+use crate::shard::{QueueOrder, QueueResult, ShardCall};
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::access::{Operation, Reader, Resource};
+use thalweg_core::group::GroupId;
+use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
+use thalweg_core::{PartitionId, TopicPartition};
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::queue_log_service_client::QueueLogServiceClient;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+/// The most scans that wait for records at the same time. A broker takes 65,536 calls on one connection.
+pub const MAX_WAITING_SCANS: usize = 50_000;
+/// The most other orders to one broker at the same time. Each makes it read megabytes.
+pub const MAX_BUSY_ORDERS: usize = 16;
+/// How long a scan waits for records.
+const SCAN_WAIT: Duration = Duration::from_secs(50);
+/// The timeout for a leader's answer, in addition to that wait.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failure, and between scans that may not wait. New metadata ends it.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Carries out one order.
+pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, order, owner }: QueueOrder) {
+    let mut versions = node.metadata.watch();
+    versions.mark_unchanged();
+    let result = match order {
+        Order::Scan(order) => {
+            let result = scan(&node, &order).await;
+            QueueResult::Scan(order, result)
+        }
+        Order::Copy(order) => {
+            let result = copy(&node, &group, &order, owner.as_ref()).await;
+            QueueResult::Copy(order, result)
+        }
+    };
+    if matches!(result, QueueResult::Scan(_, Err(_)) | QueueResult::Copy(_, Err(_))) {
+        // The queue repeats the order at once.
+        let _ = tokio::time::timeout(PAUSE, versions.changed()).await;
+    }
+    let _ = node.groups.send(shard, Message::Notice(ShardCall::QueueResult(group, result)));
+}
+
+async fn scan(node: &Node, order: &ScanOrder) -> Result<ScanResult, String> {
+    let waiting = order.waits.then(|| node.waiting_scans.try_acquire().ok()).flatten();
+    if order.waits && waiting.is_none() {
+        tokio::time::sleep(PAUSE).await;
+    }
+    let wait = if waiting.is_some() { SCAN_WAIT } else { Duration::ZERO };
+    let (at, request) = (
+        TopicPartition::new(order.topic.clone(), order.at.partition),
+        internal::ScanRequest::new(order, wait),
+    );
+    let answer = ask_leader(node, &at, wait, request, async |mut client, request| client.scan(request).await);
+    Ok(answer.await?.into())
+}
+
+async fn copy(
+    node: &Node,
+    group: &GroupId,
+    order: &CopyOrder,
+    owner: Option<&Reader>,
+) -> Result<i64, String> {
+    // The copy is made in the name of the caller who has named the topic.
+    if let Some(owner) = owner.filter(|owner| !owner.is_super_user) {
+        let image = node.metadata.image();
+        for (operation, topic) in [(Operation::Read, &order.topic), (Operation::Write, &order.to)] {
+            let resource = Resource::topic(topic.as_str());
+            if !image.access().decide_with(&owner.principal, &owner.roles, operation, resource).is_allowed() {
+                return Err(format!(
+                    "{}, who has named the dead-letter topic, has no right to {operation} on {resource}",
+                    owner.principal
+                ));
+            }
+        }
+    }
+    let request = internal::CopyDeadLettersRequest {
+        group_id: group.to_string(),
+        partition: Some(internal::QueuedPartition::new(&order.topic, order.at)),
+        dead_letter_topic: order.to.to_string(),
+        ranges: order.ranges.iter().cloned().map(Into::into).collect(),
+    };
+    let at = TopicPartition::new(order.topic.clone(), order.at.partition);
+    let answer = ask_leader(node, &at, Duration::ZERO, request, async |mut client, request| {
+        client.copy_dead_letters(request).await
+    });
+    Ok(answer.await?.next_offset)
+}
+
+/// Calls the leader of a partition, which may hold the call for `wait`. Gives up when the partition gets another leader.
+async fn ask_leader<R, T>(
+    node: &Node,
+    at: &TopicPartition,
+    wait: Duration,
+    request: R,
+    call: impl AsyncFnOnce(QueueLogServiceClient<Channel>, Request<R>) -> Result<Response<T>, Status>,
+) -> Result<T, String> {
+    let leader = node.leaders.leader_of(at).map_err(|error| error.message)?;
+    let channel = node.leaders.channel(&leader, ChannelUse::Queues).map_err(|error| error.message)?;
+    let _busy = if wait.is_zero() { Some(node.busy_orders(leader.id).acquire().await) } else { None };
+    let mut request = Request::new(request);
+    request.set_timeout(wait + LEADER_TIMEOUT);
+    let mut versions = node.metadata.watch();
+    let moved = async {
+        while node.leaders.leader_of(at).is_ok_and(|now| now == leader) && versions.changed().await.is_ok() {}
+    };
+    let answer = tokio::select! {
+        answer = tokio::time::timeout(wait + LEADER_TIMEOUT, call(QueueLogServiceClient::new(channel), request)) => answer,
+        () = moved => return Err(format!("broker {} no longer leads the partition", leader.id)),
+    };
+    let answer = answer.map_err(|_| format!("broker {} does not answer", leader.id))?;
+    answer.map(Response::into_inner).map_err(|status| match ApiError::from_status(&status) {
+        Some(error) => error.message,
+        None => format!("broker {}: {}", leader.id, status.message()),
+    })
+}
