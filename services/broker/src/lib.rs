@@ -6,7 +6,7 @@
 //!   grpc, kafka (decode, encode)─► operations (rights, audit)
 //!                                    ├─► produce, read ─► local ─► thalweg-partition (replicas, logs)
 //!                                    ├─► forward ─► peers (calls to other brokers)
-//!                                    └─► group, transaction ─► coordinator (calls to the coordinators)
+//!                                    └─► queue, group, transaction ─► coordinator (calls to the coordinators)
 //!   store (backups and restores of topics) ─► group, forward, thalweg-tier (the object store)
 //!   controller (registration, heartbeats, ISR changes, reports) ─► the controllers
 //! ```
@@ -30,6 +30,7 @@ mod operations;
 mod parts;
 mod peers;
 mod produce;
+mod queue;
 mod read;
 mod search;
 mod store;

@@ -13,6 +13,7 @@ use crate::local::session_memory::SessionMemory;
 use crate::operations::Operations;
 use crate::peers::Peers;
 use crate::produce::Writes;
+use crate::queue::Queues;
 use crate::transaction::Transactions;
 use std::sync::Arc;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
@@ -39,6 +40,8 @@ pub struct Parts {
     pub transactions: Arc<Transactions>,
     /// The consumer groups.
     pub groups: Arc<Groups>,
+    /// The queues.
+    pub queues: Arc<Queues>,
     /// The writes to partitions that this broker leads.
     pub writes: Arc<Writes>,
     /// What clients can ask for. The front ends get nothing else.
@@ -155,12 +158,14 @@ impl Parts {
             member_streams: Default::default(),
             watches: Default::default(),
         });
+        let queues = Arc::new(Queues::new(Arc::clone(&groups)));
         let operations = Operations::new(
             &local,
             &writes,
             &forwarder,
             &transactions,
             Arc::clone(&groups),
+            Arc::clone(&queues),
             Arc::clone(&access),
         );
         Arc::new(Parts {
@@ -175,6 +180,7 @@ impl Parts {
             access,
             transactions,
             groups,
+            queues,
             writes,
             flushes,
             dialer,

@@ -3,7 +3,7 @@
 use crate::frame::{Header, ProtocolError, Response};
 use crate::session::{Call, Settings};
 use crate::{
-    access, cluster, codes, fetch, groups, offsets, produce, quorum, replicas, topics, transactions,
+    access, cluster, codes, fetch, groups, offsets, produce, quorum, replicas, share, topics, transactions,
 };
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -198,6 +198,14 @@ apis! {
     ConsumerGroupDescribeRequest, Call, 0..=1, MIB, ENTRIES, groups::describe_consumers;
     ListConfigResourcesRequest, Call, 0..=1, MIB, ENTRIES, topics::list_config_resources;
     DescribeTopicPartitionsRequest, Call, 0..=0, MIB, ENTRIES, cluster::describe_partitions;
+
+    ShareGroupHeartbeatRequest, Member, 1..=1, MIB, ENTRIES, share::heartbeat;
+    ShareGroupDescribeRequest, Call, 1..=1, MIB, ENTRIES, share::describe;
+    ShareFetchRequest, Fetch, 1..=2, MIB, ENTRIES, share::fetch;
+    ShareAcknowledgeRequest, Member, 1..=2, MIB, ENTRIES, share::acknowledge;
+    DescribeShareGroupOffsetsRequest, Call, 0..=1, MIB, ENTRIES, share::describe_offsets;
+    AlterShareGroupOffsetsRequest, Call, 0..=0, MIB, ENTRIES, share::alter_offsets;
+    DeleteShareGroupOffsetsRequest, Call, 0..=0, MIB, ENTRIES, share::delete_offsets;
 
     AlterReplicaLogDirsRequest, Call, 1..=2, MIB, ENTRIES, replicas::alter_log_dirs;
     ElectLeadersRequest, Call, 0..=2, MIB, ENTRIES, replicas::elect_leaders;

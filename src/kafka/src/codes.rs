@@ -90,8 +90,12 @@ pub const STALE_MEMBER_EPOCH: i16 = 113;
 pub const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
 pub const UNSUPPORTED_ENDPOINT_TYPE: i16 = 115;
 pub const TRANSACTION_ABORTABLE: i16 = 120;
+pub const INVALID_RECORD_STATE: i16 = 121;
+pub const SHARE_SESSION_NOT_FOUND: i16 = 122;
+pub const INVALID_SHARE_SESSION_EPOCH: i16 = 123;
 pub const INVALID_REGULAR_EXPRESSION: i16 = 128;
 pub const REBOOTSTRAP_REQUIRED: i16 = 129;
+pub const SHARE_SESSION_LIMIT_REACHED: i16 = 133;
 
 /// Why a producer with a transactional id is refused. Only the code 53 stops all clients at once.
 pub const NO_TRANSACTIONS: &str =
@@ -173,7 +177,9 @@ pub fn of_group(error: &ApiError) -> i16 {
         (E::StaleMemberEpoch, "generation") => REBALANCE_IN_PROGRESS,
         (E::FencedMemberEpoch | E::StaleMemberEpoch, _) => STALE_MEMBER_EPOCH,
         (E::FencedInstance, _) => FENCED_INSTANCE_ID,
-        (E::UnknownGroup, _) => GROUP_ID_NOT_FOUND,
+        (E::UnknownGroup | E::WrongGroupKind, _) => GROUP_ID_NOT_FOUND,
+        (E::InvalidConfig, _) => INVALID_CONFIG,
+        (E::IncompatibleFeatureLevel, _) => UNSUPPORTED_VERSION,
         (E::GroupNotEmpty, "topic") => GROUP_SUBSCRIBED_TO_TOPIC,
         (E::GroupNotEmpty, _) => NON_EMPTY_GROUP,
         (E::PermissionDenied, _) => GROUP_AUTHORIZATION_FAILED,

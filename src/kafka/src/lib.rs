@@ -35,6 +35,7 @@ mod quorum;
 mod replicas;
 mod sasl;
 mod session;
+mod share;
 mod topics;
 mod transactions;
 
@@ -43,3 +44,4 @@ pub use frame::{ProtocolError, Response, frame_len};
 pub use operations::{Appended, LogDirectory, Operations, Outcome, Quorum};
 pub use sasl::{Authenticator, LoggedIn, Proof, check_sasl};
 pub use session::{Greeted, Head, Session, Settings};
+pub use share::ShareSessions;

@@ -1,11 +1,14 @@
 //! [`Operations`]: what this front end needs from a broker.
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
 use thalweg_core::metadata::Endpoint;
 use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
+use thalweg_core::queue::Holder;
 use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
@@ -81,6 +84,9 @@ macro_rules! with_api_operations {
             list_groups(ListGroupsRequest) -> ListGroupsResponse;
             describe_groups(DescribeGroupsRequest) -> DescribeGroupsResponse;
             delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse;
+            reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
+            describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
+            configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse;
             end_transaction(EndTransactionRequest) -> EndTransactionResponse;
             end_in_epoch(EndTransactionRequest) -> EndTransactionResponse;
             list_transactions(ListTransactionsRequest) -> ListTransactionsResponse;
@@ -163,6 +169,27 @@ pub trait Operations: Send + Sync {
     /// Takes a step of a member of a classic group.
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply>;
 
+    /// Checks that the broker leads a partition. No right is checked.
+    fn check_leader(&self, topic: &str, partition: i32) -> Result<(), ApiError>;
+
+    /// Takes a step of a share consumer: a heartbeat, settlements, or the end of its session or membership.
+    fn share_step(
+        &self,
+        group: String,
+        step: internal::queue_call::Step,
+    ) -> Outcome<'_, internal::QueueReply>;
+
+    /// Locks records of a queue. Returns the duration of the locks in milliseconds, and the locked records of each
+    /// partition with the batches that contain them.
+    fn share_fetch<'a>(
+        &'a self,
+        group: &'a str,
+        wanted: internal::LockRecords,
+    ) -> Outcome<'a, (u32, Vec<(internal::LockedRecords, Bytes)>)>;
+
+    /// A value that tells a queue, when it is dropped, that the connection of this holder is gone.
+    fn share_session(&self, group: &str, holder: Holder) -> Box<dyn Any + Send>;
+
     /// The cluster's feature level.
     fn feature_level(&self) -> u16;
 
@@ -206,6 +233,9 @@ pub trait Operations: Send + Sync {
 
     /// Whether the broker checks access at all.
     fn checks_access(&self) -> bool;
+
+    /// The caller, if access is checked.
+    fn reader(&self) -> Option<thalweg_core::access::Reader>;
 
     /// Checks a right of the caller. The audit log notes a refusal.
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError>;

@@ -7,6 +7,7 @@ use crate::groups::LastMember;
 use crate::operations::Operations;
 use crate::produce::{self, RefusedPartitions};
 use crate::sasl::{Authenticator, Sasl};
+use crate::share::{OfConnection, ShareSessions};
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::access::{Operation, Resource};
@@ -24,6 +25,8 @@ pub struct Settings {
     pub port: usize,
     /// Whether a topic is created when a client asks for its metadata and allows that.
     pub auto_create_topics: bool,
+    /// The sessions of share consumers.
+    pub share_sessions: ShareSessions,
 }
 
 /// What is remembered between the requests of one connection.
@@ -34,6 +37,7 @@ pub struct Session {
     refused: RefusedPartitions,
     member: Arc<LastMember>,
     fetches: Arc<FetchSession>,
+    share: Arc<OfConnection>,
 }
 
 /// What the first bytes of a request tell.
@@ -75,6 +79,7 @@ pub(crate) struct Call {
     pub(crate) settings: Arc<Settings>,
     pub(crate) member: Arc<LastMember>,
     pub(crate) fetches: Arc<FetchSession>,
+    pub(crate) share: Arc<OfConnection>,
 }
 
 impl Call {
@@ -88,6 +93,7 @@ impl Session {
     /// The session of a new connection.
     pub fn new(settings: Arc<Settings>) -> Session {
         Session {
+            share: Arc::new(OfConnection::new(Arc::clone(&settings))),
             settings,
             sasl: Sasl::default(),
             refused: RefusedPartitions::default(),
@@ -164,6 +170,7 @@ impl Session {
             return produce::produce(header, body, operations, &mut self.refused).await;
         }
         let (settings, member) = (Arc::clone(&self.settings), Arc::clone(&self.member));
-        apis::serve(Call { header, operations, settings, member, fetches: Arc::clone(&self.fetches) }, body)
+        let (fetches, share) = (Arc::clone(&self.fetches), Arc::clone(&self.share));
+        apis::serve(Call { header, operations, settings, member, fetches, share }, body)
     }
 }

@@ -6,7 +6,7 @@ use thalweg_core::access::Operation::{Describe, Read};
 use thalweg_core::access::Resource;
 use thalweg_core::group::classic::{CONSUMER_PROTOCOL_TYPE, ConsumerSubscription};
 use thalweg_core::{ErrorCode, TopicName};
-use thalweg_proto::internal::v1::ClassicReply;
+use thalweg_proto::internal::v1::{ClassicReply, QueueReply};
 use thalweg_proto::{ApiError, v1};
 
 /// An answer that may contain more than the caller may see.
@@ -37,13 +37,17 @@ complete! {
     DescribeProducersResponse, CreateTokenResponse, ListTokensResponse, DeleteTokenResponse, AddAccessRulesResponse,
     RemoveAccessRulesResponse, ListAccessRulesResponse, AlterRolesResponse, ListRolesResponse, CheckAccessResponse,
     DescribeCallerResponse, SetQuotaResponse, ListQuotasResponse, CreateUserResponse, ListUsersResponse,
-    SetPasswordResponse, DeleteUserResponse, LogoutResponse, DescribeUsageResponse,
+    SetPasswordResponse, DeleteUserResponse, LogoutResponse, DescribeUsageResponse, SettleResponse,
+    ConfigureQueueResponse, RetryDeadRecordsResponse,
     // The operation leaves out what the caller may not see: that changes the pages, or depends on the request.
     MetadataResponse,
     ListTopicsResponse,
     ListGroupsResponse,
     SearchResponse,
+    ListDeadRecordsResponse,
 }
+
+impl FilteredAnswer for QueueReply {}
 
 impl FilteredAnswer for ClassicReply {
     /// The leader gets the subscriptions of the other members. It cannot assign a topic that it may not see.
@@ -133,6 +137,21 @@ impl FilteredAnswer for v1::DescribeGroupsResponse {
             }
         }
         Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::DescribeQueueResponse {
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        self.partitions.retain(|partition| may_describe(access, &partition.topic));
+        self.workers.iter_mut().for_each(|worker| worker.topics.retain(|topic| may_describe(access, topic)));
+        Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::ReceiveResponse {
+    /// The caller may have lost a right or its credential while the call waited for records.
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        requests::topics(access, Read, self.deliveries.iter().map(|delivery| &delivery.topic))
     }
 }
 

@@ -8,7 +8,9 @@ use thalweg_core::access::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
 use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS, ScramChange};
-use thalweg_proto::internal::v1::ClassicCall;
+use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
+use thalweg_proto::internal::v1::queue_call::Step;
+use thalweg_proto::internal::v1::{ClassicCall, QueueCall};
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
 
@@ -202,6 +204,25 @@ by_name! {
     // The handler checks the topics, because they can also be named by id, or not at all.
     ResetOffsetsRequest, !self.dry_run, |self, access| access.check(Read, Resource::group(&self.group_id));
 
+    WorkRequest, false, |self, access| {
+        self.start.as_ref().map_or(Ok(()), |start| worker(access, &start.group_id, &start.topics))?;
+        topics(access, Read, self.settlements.iter().map(|one| &one.topic))
+    };
+    ReceiveRequest, false, |self, access| worker(access, &self.group_id, &self.topics);
+    SettleRequest, false, |self, access| worker(access, &self.group_id, self.settlements.iter().map(|one| &one.topic));
+    ConfigureQueueRequest, !self.validate_only, |self, access| {
+        access.check(AlterConfigs, Resource::group(&self.group_id))?;
+        let dead_letters = self.set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
+        dead_letters.map_or(Ok(()), |topic| access.check(Write, Resource::topic(topic)))
+    };
+    DescribeQueueRequest, false, |self, access| access.check(Describe, Resource::group(&self.group_id));
+    // The coordinator leaves out the topics that the caller may not read.
+    ListDeadRecordsRequest, false, |self, access| {
+        access.check(Describe, Resource::group(&self.group_id))?;
+        topics(access, Read, Some(&self.topic).filter(|name| !name.is_empty()))
+    };
+    RetryDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
+
     AddOffsetsRequest, false, |self, access| {
         access.check(Write, Resource::transactional_id(&self.transactional_id))?;
         self.commit.as_ref().map_or(Ok(()), |commit| commit.check(access))
@@ -253,6 +274,32 @@ impl CheckedRequest for ClassicCall {
     fn check(&self, access: &Access) -> Result<(), ApiError> {
         access.check(Read, Resource::group(&self.group_id))
     }
+}
+
+/// The steps of Kafka's share consumers.
+impl CheckedRequest for QueueCall {
+    fn check(&self, access: &Access) -> Result<(), ApiError> {
+        match &self.step {
+            Some(Step::Lock(lock)) => {
+                worker(access, &self.group_id, lock.topics.iter().map(|one| &one.topic))
+            }
+            Some(Step::Settle(settle)) => {
+                worker(access, &self.group_id, settle.settlements.iter().map(|one| &one.topic))
+            }
+            Some(Step::Heartbeat(heartbeat)) => worker(access, &self.group_id, &heartbeat.topics),
+            Some(Step::Leave(_)) => worker(access, &self.group_id, []),
+            _ => Err(ApiError::invalid("step", "it is not a step of a worker")),
+        }
+    }
+}
+
+fn worker<'a>(
+    access: &Access,
+    group: &str,
+    names: impl IntoIterator<Item = &'a String>,
+) -> Result<(), ApiError> {
+    access.check(Read, Resource::group(group))?;
+    topics(access, Read, names)
 }
 
 fn set_aside(access: &Access, names: &[String]) -> Result<(), ApiError> {

@@ -111,11 +111,11 @@ pub async fn attempt(
     mut call: Call,
     repeat: Repeat,
 ) -> Result<(Answer, bool), (ApiError, bool)> {
-    let held_until = match &call {
-        Call::Heartbeat(heartbeat) => Instant::now() + Duration::from_millis(heartbeat.max_wait_ms().into()),
-        Call::Classic(_) if call.is_held() => Instant::now() + ROUND_WAIT,
-        _ => Instant::now(),
+    let wait = match call {
+        Call::Classic(_) if call.is_held() => ROUND_WAIT,
+        _ => Duration::from_millis(call.max_wait_ms().map_or(0, |ms| (*ms).into())),
     };
+    let held_until = Instant::now() + wait;
     // A copy of a held call is kept for another attempt only if there is memory for it.
     let waits = call.is_held();
     let retry_charge = if waits { coordinators.streams.reserve_retry(&call) } else { None };
@@ -126,11 +126,11 @@ pub async fn attempt(
     loop {
         retry.begin_attempt();
         let started = Instant::now();
-        if let Call::Heartbeat(heartbeat) = &mut call
-            && heartbeat.max_wait_ms() > 0
-        {
-            let left = held_until.saturating_duration_since(started).as_millis();
-            heartbeat.max_wait_ms = Some(u32::try_from(left).unwrap_or(u32::MAX));
+        if let Some(ms) = call.max_wait_ms() {
+            *ms = held_until.saturating_duration_since(started).as_millis().try_into().unwrap_or(u32::MAX);
+        }
+        if let Call::Queue(call) = &mut call {
+            call.earlier_attempts += u32::from(may_have_run);
         }
         let is_held = held_until > started + HELD_AFTER;
         let until = if is_held { caller.cap(held_until + COORDINATOR_WAIT) } else { give_up };
@@ -161,7 +161,7 @@ pub async fn attempt(
         if !may_retry {
             return Err((error, may_have_run));
         }
-        // Only heartbeats, joins and syncs are held on purpose. If a coordinator answers another call late, for example
+        // Only heartbeats, joins, syncs and requests for locks are held on purpose. If a coordinator answers another call late, for example
         // because it is still loading the shard, that time counts against the caller's time for retries.
         if is_held && started.elapsed() > HELD_AFTER {
             give_up = caller.until();

@@ -12,9 +12,11 @@ use crate::group::Groups;
 use crate::transaction::join::Transaction;
 use thalweg_core::ErrorCode;
 use thalweg_core::group::GroupId;
+use thalweg_core::metadata::features::QUEUES_LEVEL;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, v1};
 
 /// Sends a heartbeat. A heartbeat with `max_wait_ms` may take that time in addition to the search for a
@@ -133,6 +135,34 @@ pub async fn describe(
         (Some(error), _) => Err(ApiError::from_proto(&error)),
         (None, Some(group)) => Ok((group, charge)),
         (None, None) => Err(unexpected_reply()),
+    }
+}
+
+/// Takes a step in a queue. Keep the charge as long as the answer.
+pub async fn queue(
+    groups: &Groups,
+    caller: &Caller,
+    group: &GroupId,
+    step: Step,
+) -> Result<(internal::QueueReply, Charge), ApiError> {
+    let level = groups.engine.metadata.image().feature_level();
+    if (1..QUEUES_LEVEL).contains(&level) {
+        let message = format!(
+            "queues need feature level {QUEUES_LEVEL}; raise it with: thalweg cluster features upgrade"
+        );
+        return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
+    }
+    // Records that were done or have died again since the first attempt would be delivered once more.
+    let repeat =
+        if matches!(step, Step::Reset(_) | Step::RetryDead(_)) { Repeat::Never } else { Repeat::Safe };
+    let call = Call::Queue(internal::QueueCall {
+        group_id: group.to_string(),
+        earlier_attempts: 0,
+        step: Some(step),
+    });
+    match ask(&groups.coordinators, caller, Subject::Group(group), call, repeat).await? {
+        (Reply::Queue(answer), charge) => Ok((*answer, charge)),
+        _ => Err(unexpected_reply()),
     }
 }
 

@@ -31,6 +31,11 @@ pub async fn list(
     if request.states.len() > MAX_STATES || !request.states.iter().all(known) {
         return Err(ApiError::invalid("states", "1 empty, 2 assigning, 3 reconciling, 4 stable"));
     }
+    if request.kinds.len() > MAX_STATES
+        || request.kinds.iter().any(|kind| v1::GroupKind::try_from(*kind).is_err())
+    {
+        return Err(ApiError::invalid("kinds", "1 consumer group, 2 queue"));
+    }
     if request.topic.len() > MAX_TEXT_BYTES || request.id_contains.len() > MAX_TEXT_BYTES {
         return Err(ApiError::invalid(
             "id_contains",
@@ -50,7 +55,9 @@ pub async fn list(
     let (mut groups, missing_shards, charge) = listed.await?;
     let wanted = request.id_contains.to_lowercase();
     groups.retain(|group: &v1::ListedGroup| {
-        group.group_id > request.page_token
+        // An older coordinator lists consumer groups, whatever is wanted.
+        request.wants(group.kind())
+            && group.group_id > request.page_token
             && (wanted.is_empty() || group.group_id.to_lowercase().contains(&wanted))
             && caller.access.may(Operation::Describe, Resource::group(&group.group_id))
     });

@@ -9,7 +9,7 @@
 //! The broker keeps no state of a group.
 
 pub mod call;
-mod check;
+pub mod check;
 pub mod classic;
 mod cursor;
 pub mod in_transaction;

@@ -13,6 +13,7 @@ use thalweg_core::access::{Operation, Resource};
 use thalweg_core::group::GroupId;
 use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_partition::errors::unknown_topic;
+use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::v1::reset_offsets_request::To;
 use thalweg_proto::{ApiError, v1};
 use tonic_prost::prost::Message;
@@ -49,8 +50,19 @@ pub async fn reset(
         caller.access.check(Operation::Read, Resource::topic(&topic.topic))?;
     }
     let is_single = matches!(topics.as_slice(), [topic] if topic.partitions.len() == 1);
-    check_empty(groups, caller, &group).await?;
-    let mut before = committed(groups, caller, &group, &topics).await?;
+    let kind = v1::GroupKind::try_from(request.kind)
+        .map_err(|_| ApiError::invalid("kind", "1 consumer group, 2 queue"))?;
+    let is_queue = kind == v1::GroupKind::Queue
+        || match check_empty(groups, caller, &group).await {
+            Err(error) if error.code == ErrorCode::WrongGroupKind && kind == v1::GroupKind::Unspecified => {
+                true
+            }
+            checked => checked.map(|()| false)?,
+        };
+    let mut before = match is_queue {
+        true => queue_starts(groups, caller, &group).await?,
+        false => committed(groups, caller, &group, &topics).await?,
+    };
     // Without named topics, only those that the caller may read are reset.
     before.retain(|(topic, _), _| caller.access.may(Operation::Read, Resource::topic(topic)));
     let wanted = if topics.is_empty() {
@@ -69,8 +81,10 @@ pub async fn reset(
     }
     let mut charge = answer_budget::charge_results(&groups.answers, wanted.len())?;
     let mut results = targets(groups, caller, wanted, &before, to).await?;
-    if !request.dry_run {
-        commit(groups, caller, &group, &mut results).await?;
+    match (request.dry_run, is_queue) {
+        (true, _) => {}
+        (false, true) => reset_queue(groups, caller, &group, &results).await?,
+        (false, false) => commit(groups, caller, &group, &mut results).await?,
     }
     match results.as_slice() {
         [v1::ResetResult { error: Some(error), .. }] if is_single => Err(ApiError::from_proto(error)),
@@ -111,6 +125,45 @@ async fn check_empty(groups: &Groups, caller: &Caller, group: &GroupId) -> Resul
         Err(error) if error.code == ErrorCode::UnknownGroup => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+/// The first unsettled offset in each partition of a queue. Fails if the queue has workers.
+async fn queue_starts(
+    groups: &Groups,
+    caller: &Caller,
+    group: &GroupId,
+) -> Result<BTreeMap<Key, i64>, ApiError> {
+    let queue = match call::queue(groups, caller, group, Step::Describe(Default::default())).await {
+        Err(error) if error.code == ErrorCode::UnknownGroup => return Ok(BTreeMap::new()),
+        described => described?.0.description.unwrap_or_default(),
+    };
+    if !queue.workers.is_empty() {
+        let message = format!("the queue has {} workers; stop them before you reset it", queue.workers.len());
+        return Err(ApiError::new(ErrorCode::GroupNotEmpty, message).with_field("group_id"));
+    }
+    Ok(queue
+        .partitions
+        .into_iter()
+        .filter_map(|one| Some(((one.topic, one.partition), one.start_offset?)))
+        .collect())
+}
+
+async fn reset_queue(
+    groups: &Groups,
+    caller: &Caller,
+    group: &GroupId,
+    results: &[v1::ResetResult],
+) -> Result<(), ApiError> {
+    let possible = results.iter().filter(|result| result.error.is_none());
+    let offsets = Vec::from_iter(possible.map(|result| v1::NewOffset {
+        topic: result.topic.clone(),
+        partition: result.partition,
+        offset: result.after,
+    }));
+    if !offsets.is_empty() {
+        call::queue(groups, caller, group, Step::Reset(v1::NewOffsets { offsets })).await?;
+    }
+    Ok(())
 }
 
 async fn committed(

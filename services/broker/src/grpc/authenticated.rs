@@ -114,11 +114,11 @@ fn shown<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Shown<'a> {
 fn method_of(path: &str) -> Method {
     match path.rsplit('/').next() {
         Some("Produce") => Method::Write,
-        Some("Fetch" | "Search") => Method::Read,
+        Some("Fetch" | "Search" | "Receive") => Method::Read,
         Some("Poll") => Method::Poll,
-        Some("Heartbeat") => Method::Heartbeat,
+        Some("Heartbeat" | "Settle") => Method::Heartbeat,
         Some("ProduceStream") => Method::Upload,
-        Some("FetchStream" | "Tail" | "Subscribe" | "WatchMetadata") => Method::Download,
+        Some("FetchStream" | "Tail" | "Subscribe" | "Work" | "WatchMetadata") => Method::Download,
         _ => Method::Small,
     }
 }

@@ -11,13 +11,15 @@ mod method_override;
 mod paced_body;
 mod ports;
 mod produce_stream;
+mod queue_log;
 mod receive_budget;
 mod replication;
 mod services;
 mod subscribe;
 mod too_large;
 mod transaction_marker;
-pub mod zero_copy_body;
+pub mod work;
+mod zero_copy_body;
 
 pub use ports::{internal, public, web};
 

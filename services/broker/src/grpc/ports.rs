@@ -1,10 +1,12 @@
 //! Builds the servers of the public and the internal port from the services.
 
 use super::authenticated::Authenticated;
+use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
 use super::too_large::TooLarge;
 use super::{
     Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, transaction_marker,
+    work,
 };
 use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
@@ -14,12 +16,14 @@ use crate::parts::Parts;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
 use thalweg_http::{Front, Settings};
+use thalweg_proto::internal::v1::queue_log_service_server::QueueLogServiceServer;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
     cluster_service_server::ClusterServiceServer, consumer_service_server::ConsumerServiceServer,
     group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
-    producer_service_server::ProducerServiceServer, transaction_service_server::TransactionServiceServer,
+    producer_service_server::ProducerServiceServer, queue_service_server::QueueServiceServer,
+    transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
@@ -117,7 +121,12 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     let markers = TransactionMarkerServiceServer::new(transaction_marker::TransactionMarker(Arc::clone(
         &parts.transactions,
     )));
+    let queues = QueueLogServiceServer::new(QueueLog {
+        queues: Arc::clone(&parts.queues),
+        forwarder: Arc::clone(&parts.groups.forwarder),
+    });
     let builder = builder
+        .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
         .service(replication::service(&parts.local))
         .service(group_log::service(&parts.writes, &budget))
         .service(limits.around(markers.max_decoding_message_size(max_message_bytes)));
@@ -149,11 +158,14 @@ fn on_both_ports(
         .service(limits.around(admins))
 }
 
-/// Adds the service for consumer groups.
+/// Adds the services for consumer groups and queues.
 fn groups(builder: GrpcServerBuilder, handler: &Handler, limits: Limits<'_>) -> GrpcServerBuilder {
     let Limits { budget, max_message_bytes, .. } = limits;
     let groups = GroupServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let groups = ReceiveBudget::new(groups, Arc::clone(budget));
     let members = subscribe::wrap(groups, handler.clone(), Arc::clone(budget), max_message_bytes);
-    builder.service(limits.around_streams(members))
+    let queues = QueueServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let queues = ReceiveBudget::new(queues, Arc::clone(budget));
+    let workers = work::wrap(queues, handler.clone(), Arc::clone(budget), max_message_bytes);
+    builder.service(limits.around_streams(members)).service(limits.around_streams(workers))
 }

@@ -15,6 +15,7 @@ use thalweg_proto::v1::consumer_service_server::ConsumerService;
 use thalweg_proto::v1::group_service_server::GroupService;
 use thalweg_proto::v1::login_service_server::LoginService;
 use thalweg_proto::v1::producer_service_server::ProducerService;
+use thalweg_proto::v1::queue_service_server::QueueService;
 use thalweg_proto::v1::transaction_service_server::TransactionService;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -219,6 +220,24 @@ service!(impl GroupService {
     ) -> Result<Response<MessageStream<v1::SubscribeResponse>>, Status> {
         let caller = self.caller_of(&request)?;
         Ok(Response::new(self.operations.subscribe(caller, Box::pin(request.into_inner()))))
+    }
+});
+
+service!(impl QueueService {
+    unary {
+        receive(v1::ReceiveRequest) -> v1::ReceiveResponse;
+        settle(v1::SettleRequest) -> v1::SettleResponse;
+        configure_queue(v1::ConfigureQueueRequest) -> v1::ConfigureQueueResponse;
+        describe_queue(v1::DescribeQueueRequest) -> v1::DescribeQueueResponse;
+        list_dead_records(v1::ListDeadRecordsRequest) -> v1::ListDeadRecordsResponse;
+        retry_dead_records(v1::RetryDeadRecordsRequest) -> v1::RetryDeadRecordsResponse;
+    }
+
+    type WorkStream = MessageStream<v1::WorkResponse>;
+
+    async fn work(&self, request: Request<Streaming<v1::WorkRequest>>) -> Result<Response<MessageStream<v1::WorkResponse>>, Status> {
+        let caller = self.caller_of(&request)?;
+        Ok(Response::new(self.operations.work(caller, Box::pin(request.into_inner()))))
     }
 });
 

@@ -5,10 +5,13 @@ use crate::byte_budget::Charge;
 use crate::operations::{Answer, Operations};
 use crate::produce::request::MAX_TIMEOUT_MS;
 use crate::read::stored::Fetcher;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
+use thalweg_core::queue::Holder;
 use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
 use thalweg_core::topic_changes::SetAsideTopics;
 use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
@@ -63,6 +66,14 @@ impl Call {
     /// Counts a use of the quota. Returns when the caller may go on; `None`: at once.
     fn charge_quota(&self, amount: usize) -> Option<Instant> {
         self.quota.as_ref().and_then(|(throttle, used)| throttle.charge(*used, amount))
+    }
+
+    /// The most bytes of an answer with records. The client must not wait so long for its next answer that it gives up.
+    fn bytes_per_second(&self) -> usize {
+        self.quota
+            .as_ref()
+            .and_then(|(throttle, used)| throttle.limit(*used)?.try_into().ok())
+            .unwrap_or(usize::MAX)
     }
 
     /// The answer to an append. With `within`, the caller waits for the in-sync replicas for at most that time.
@@ -127,10 +138,7 @@ impl thalweg_kafka::Operations for Call {
 
     fn fetch_stored(&self, mut request: StoredFetch) -> BoxFuture<'_, Option<StoredAnswer<ApiError>>> {
         Box::pin(async move {
-            // The client must not wait so long for its next answer that it gives up.
-            let per_second =
-                self.quota.as_ref().and_then(|(throttle, used)| throttle.limit(*used)?.try_into().ok());
-            request.max_bytes = request.max_bytes.min(per_second.unwrap_or(usize::MAX));
+            request.max_bytes = request.max_bytes.min(self.bytes_per_second());
             let (results, charge) =
                 self.operations.fetch_stored(&self.caller, request, &self.fetcher).await?;
             self.charge_quota(charge.bytes());
@@ -165,6 +173,41 @@ impl thalweg_kafka::Operations for Call {
 
     fn classic_group(&self, call: internal::ClassicCall) -> Outcome<'_, internal::ClassicReply> {
         Box::pin(async move { Ok(self.message(self.operations.classic_group(&self.caller, call).await?)) })
+    }
+
+    fn check_leader(&self, topic: &str, partition: i32) -> Result<(), ApiError> {
+        self.operations.check_leader(topic, partition)
+    }
+
+    fn share_step(
+        &self,
+        group_id: String,
+        step: internal::queue_call::Step,
+    ) -> Outcome<'_, internal::QueueReply> {
+        let call = internal::QueueCall { group_id, earlier_attempts: 0, step: Some(step) };
+        Box::pin(async move { Ok(self.message(self.operations.share_step(&self.caller, call).await?)) })
+    }
+
+    fn share_fetch<'a>(
+        &'a self,
+        group: &'a str,
+        mut wanted: internal::LockRecords,
+    ) -> Outcome<'a, (u32, Vec<(internal::LockedRecords, Bytes)>)> {
+        Box::pin(async move {
+            wanted.max_bytes = wanted.max_bytes.min(self.bytes_per_second().try_into().unwrap_or(u32::MAX));
+            let mut delivered = self.operations.share_fetch(&self.caller, group, wanted).await?;
+            let locked = (delivered.lock_duration_ms, delivered.take_batches());
+            self.charge_quota(delivered.charge.bytes());
+            self.keep(delivered.charge);
+            Ok(locked)
+        })
+    }
+
+    fn share_session(&self, group: &str, holder: Holder) -> Box<dyn Any + Send> {
+        let locks = Some(internal::leave_queue::Locks::Disconnected(holder.into()));
+        Box::new(
+            self.operations.share_session(group, internal::LeaveQueue { worker_id: String::new(), locks }),
+        )
     }
 
     fn feature_level(&self) -> u16 {
@@ -256,6 +299,10 @@ impl thalweg_kafka::Operations for Call {
 
     fn topic_defaults(&self) -> Outcome<'_, Option<v1::CreateTopicResult>> {
         Box::pin(self.operations.topic_defaults(&self.caller))
+    }
+
+    fn reader(&self) -> Option<thalweg_core::access::Reader> {
+        self.caller.access.reader()
     }
 
     fn checks_access(&self) -> bool {

@@ -45,7 +45,13 @@ impl KafkaPort {
         let auto_create_topics = config.kafka.as_ref().is_some_and(|kafka| kafka.auto_create_topics);
         KafkaPort {
             operations,
-            settings: Arc::new(Settings { me: config.node_id, cluster_id, port, auto_create_topics }),
+            settings: Arc::new(Settings {
+                me: config.node_id,
+                cluster_id,
+                port,
+                auto_create_topics,
+                share_sessions: Default::default(),
+            }),
             server: config.server.clone(),
             in_flight_bytes: config.limits.stream_in_flight_bytes,
             half_received,

@@ -10,6 +10,7 @@ mod cluster;
 mod connections;
 mod describe;
 mod login;
+mod queues;
 mod reassignments;
 mod records;
 mod shared_epoch;
@@ -26,6 +27,7 @@ use crate::forward::Forwarder;
 use crate::group::{Groups, classic, options};
 use crate::local::Local;
 use crate::produce::Writes;
+use crate::queue::Queues;
 use crate::search::Searches;
 use crate::transaction::Transactions;
 use std::net::IpAddr;
@@ -46,6 +48,7 @@ pub struct Operations {
     admin: admin::Admin,
     cluster: cluster::Cluster,
     groups: Arc<Groups>,
+    queues: Arc<Queues>,
     records: records::Records,
     searches: Searches,
     transactions: transactions::TransactionCalls,
@@ -81,6 +84,7 @@ impl Operations {
         forwarder: &Arc<Forwarder>,
         transactions: &Arc<Transactions>,
         groups: Arc<Groups>,
+        queues: Arc<Queues>,
         access: Arc<AccessControl>,
     ) -> Operations {
         Operations {
@@ -97,6 +101,7 @@ impl Operations {
             },
             users: users::Users { local: Arc::clone(local), access, passwords: Passwords::default() },
             groups,
+            queues,
         }
     }
 

@@ -5,7 +5,7 @@ use crate::access::{Caller, CheckedRequest, Source, check_assignments, check_mem
 use crate::group::subscribe;
 use crate::produce::fence::Writer;
 use crate::stream::MessageStream;
-use crate::{forward, produce, read};
+use crate::{forward, produce, queue, read};
 use futures_util::StreamExt;
 use std::sync::Arc;
 use thalweg_core::metadata::limits::MAX_PARTITIONS;
@@ -74,6 +74,15 @@ impl Operations {
             subscribe::serve(groups, caller, checked.boxed())
         })
         .boxed()
+    }
+
+    /// Serves one worker of a queue.
+    pub fn work(
+        &self,
+        caller: Caller,
+        inbound: MessageStream<v1::WorkRequest>,
+    ) -> MessageStream<v1::WorkResponse> {
+        queue::work::serve(Arc::clone(&self.queues), Caller { deadline: None, ..caller }, inbound)
     }
 
     /// Follows the changes of brokers and topics.

@@ -8,6 +8,7 @@ use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use crate::group::{in_transaction, list, member, poll, reset};
+use crate::queue::calls as queue;
 use crate::search::Searches;
 use crate::store;
 use thalweg_proto::{ApiError, v1};
@@ -102,4 +103,11 @@ operations! {
     delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse, groups: list::delete;
     delete_offsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse, groups: list::delete_offsets;
     reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, groups: reset::reset;
+
+    receive(ReceiveRequest) -> ReceiveResponse, queues: queue::receive;
+    settle(SettleRequest) -> SettleResponse, queues: queue::settle;
+    configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse, queues: queue::configure;
+    describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: queue::describe;
+    list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: queue::list_dead;
+    retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: queue::retry_dead;
 }

@@ -311,8 +311,13 @@ async fn the_id_of_a_hidden_topic_is_like_an_unknown_id() {
             ..Default::default()
         }];
         let to = Some(v1::reset_offsets_request::To::Offset(0));
-        let reset =
-            v1::ResetOffsetsRequest { group_id: "g".into(), topics: topics.clone(), to, dry_run: true };
+        let reset = v1::ResetOffsetsRequest {
+            kind: 0,
+            group_id: "g".into(),
+            topics: topics.clone(),
+            to,
+            dry_run: true,
+        };
         let fetch =
             v1::FetchOffsetsRequest { group_id: "g".into(), topics: topics.clone(), ..Default::default() };
         let delete = v1::DeleteOffsetsRequest { group_id: "g".into(), topics };

@@ -270,7 +270,7 @@ impl FakeCoordinator {
                 return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
             }
             Call::Cancel(_) => unreachable!("taken out before"),
-            Call::Classic(_) => unreachable!("no test here uses Kafka's protocol"),
+            Call::Classic(_) | Call::Queue(_) => unreachable!("no test here uses Kafka's protocol or queues"),
             Call::InitProducer(call) => {
                 Reply::InitProducer(self.init_producer(call, within).await.map_err(Some)?)
             }
@@ -381,6 +381,7 @@ impl FakeCoordinator {
     fn list(&self) -> v1::ListGroupsResponse {
         let groups = self.groups.groups.lock().unwrap();
         let group = |(id, group): (&GroupId, &Group)| v1::ListedGroup {
+            kind: 0,
             protocol_type: String::new(),
             group_id: id.to_string(),
             state: v1::GroupState::Stable as i32,

@@ -195,8 +195,13 @@ async fn each_error_has_its_code() {
     let topics = vec![v1::TopicPartitions { topic: "t".into(), ..Default::default() }];
     let forget = v1::DeleteOffsetsRequest { group_id: "g".into(), topics: topics.clone() };
     assert_eq!(refused(call!(cluster, delete_offsets, forget)).0, E::GroupNotEmpty);
-    let reset =
-        v1::ResetOffsetsRequest { group_id: "g".into(), topics, to: Some(To::Offset(0)), dry_run: true };
+    let reset = v1::ResetOffsetsRequest {
+        kind: 0,
+        group_id: "g".into(),
+        topics,
+        to: Some(To::Offset(0)),
+        dry_run: true,
+    };
     assert_eq!(refused(call!(cluster, reset_offsets, reset)), (E::GroupNotEmpty, "group_id".into()));
     let leave = |member: &str| v1::LeaveRequest {
         group_id: "g".into(),
@@ -362,7 +367,7 @@ async fn offsets_are_reset_in_every_form_within_the_log() {
     let reset = |partitions: &[i32], to: To, dry_run| {
         let topic =
             v1::TopicPartitions { topic: "t".into(), partitions: partitions.to_vec(), ..Default::default() };
-        v1::ResetOffsetsRequest { group_id: "g".into(), topics: vec![topic], to: Some(to), dry_run }
+        v1::ResetOffsetsRequest { kind: 0, group_id: "g".into(), topics: vec![topic], to: Some(to), dry_run }
     };
     let nothing = v1::ResetOffsetsRequest { topics: vec![], ..reset(&[], To::Offset(1), true) };
     assert_eq!(refused(call!(cluster, reset_offsets, nothing)).0, ErrorCode::UnknownGroup);

@@ -28,6 +28,7 @@ async fn take(
     generation: i32,
     step: Step,
 ) -> (i16, ClassicReply) {
+    let is_join = matches!(step, Step::Join(_));
     let reply = call.operations.classic_group(internal::ClassicCall {
         group_id: group.to_string(),
         member_id: member.to_string(),
@@ -40,6 +41,10 @@ async fn take(
         // SyncGroup and Heartbeat do not allow the code for a coordinator that loads.
         Err(error) if codes::of_group(&error) == codes::COORDINATOR_LOAD_IN_PROGRESS => {
             return (codes::COORDINATOR_NOT_AVAILABLE, ClassicReply::default());
+        }
+        Err(error) if error.code == thalweg_core::ErrorCode::WrongGroupKind => {
+            let code = if is_join { codes::INCONSISTENT_GROUP_PROTOCOL } else { codes::UNKNOWN_MEMBER_ID };
+            return (code, ClassicReply::default());
         }
         Err(error) => return (codes::of_group(&error), ClassicReply::default()),
     };

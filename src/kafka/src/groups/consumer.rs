@@ -161,7 +161,7 @@ pub(crate) async fn consumer_heartbeat(
 }
 
 /// A topic's id from its bytes.
-pub(super) fn uuid(id: &[u8]) -> Uuid {
+pub(crate) fn uuid(id: &[u8]) -> Uuid {
     id.try_into().map_or(Uuid::ZERO, Uuid::from_bytes)
 }
 

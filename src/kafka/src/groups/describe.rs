@@ -62,21 +62,27 @@ fn protocol_type(of_classic_group: &str) -> StrBytes {
 }
 
 pub(crate) async fn list(call: &Call, request: ListGroupsRequest) -> ListGroupsResponse {
-    let answer = match call.operations.list_groups(v1::ListGroupsRequest::default()).await {
-        Ok(answer) => answer,
-        Err(error) => return message!(ListGroupsResponse { error_code: codes::of_group(&error) }),
-    };
+    let kinds = vec![v1::GroupKind::Consumer as i32, v1::GroupKind::Queue as i32];
+    let answer =
+        match call.operations.list_groups(v1::ListGroupsRequest { kinds, ..Default::default() }).await {
+            Ok(answer) => answer,
+            Err(error) => return message!(ListGroupsResponse { error_code: codes::of_group(&error) }),
+        };
     let own = OwnShare::of(call).await;
     let passes = |filter: &[StrBytes], value: &str| {
         filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
     };
     let groups = answer.groups.iter().filter(|group| own.has(&group.group_id)).map(|group| {
         let is_classic = is_classic(&group.protocol_type, group.state());
+        let (protocol_type, group_type) = match group.kind() {
+            v1::GroupKind::Queue => ("share".into(), "share"),
+            _ => (protocol_type(&group.protocol_type), if is_classic { "classic" } else { "consumer" }),
+        };
         message!(ListedGroup {
             group_id: group.group_id.as_str().into(),
-            protocol_type: protocol_type(&group.protocol_type),
+            protocol_type,
             group_state: state_name(group.state(), is_classic),
-            group_type: if is_classic { "classic" } else { "consumer" }.into(),
+            group_type: group_type.into(),
         })
     });
     let groups = groups.filter(|group| {
@@ -127,7 +133,7 @@ pub(crate) async fn describe(call: &Call, request: DescribeGroupsRequest) -> Des
             })
         }
         Err(error) => {
-            let is_unknown = error.code == ErrorCode::UnknownGroup;
+            let is_unknown = matches!(error.code, ErrorCode::UnknownGroup | ErrorCode::WrongGroupKind);
             message!(DescribedGroup {
                 group_id,
                 group_state: if is_unknown { "Dead" } else { "" }.into(),

@@ -6,7 +6,7 @@ mod describe;
 mod offsets;
 
 pub(crate) use classic::{heartbeat, join, leave, sync};
-pub(crate) use consumer::{LastMember, consumer_heartbeat};
+pub(crate) use consumer::{LastMember, consumer_heartbeat, uuid};
 pub(crate) use describe::{delete, describe, describe_consumers, for_each, list};
 pub(crate) use offsets::{commit_offsets, delete_offsets, fetch_offsets};
 
@@ -28,7 +28,7 @@ fn shortened(name: &str) -> String {
     short
 }
 
-fn client_id(call: &Call) -> String {
+pub(crate) fn client_id(call: &Call) -> String {
     shortened(&call.header.client_id)
 }
 

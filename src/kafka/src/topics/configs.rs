@@ -2,8 +2,8 @@
 
 use super::{check_name, invalid_config, repeated};
 use crate::cluster::look_up;
-use crate::codes;
 use crate::session::Call;
+use crate::{codes, share};
 use kafka_wire::describe_configs_request::DescribeConfigsResource;
 use kafka_wire::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -40,6 +40,7 @@ const SUBTRACT: i8 = 3;
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
+const FROM_GROUP: i8 = 8;
 
 // The types of values.
 const BOOLEAN: i8 = 1;
@@ -143,15 +144,14 @@ pub(crate) async fn describe_configs(
             BROKER if resource_name.parse() != Ok(call.settings.me.get()) => {
                 Err(ApiError::invalid("resource_name", "ask each broker for its own settings"))
             }
-            GROUP => call
-                .operations
-                .check(Operation::Describe, Resource::group(&resource_name))
-                .map(|()| Vec::new()),
+            GROUP => of_group(call, &resource_name).await,
             BROKER => match &of_this_broker {
                 Some(known) => Result::clone(known),
                 None => of_this_broker.insert(of_broker(call).await).clone(),
             },
-            _ => Err(ApiError::invalid("resource_type", "only topics and brokers have settings")),
+            _ => {
+                Err(ApiError::invalid("resource_type", "only topics, brokers and share groups have settings"))
+            }
         };
         let (error_code, error_message) = codes::of(&found, code_of(resource_type));
         let mut configs: Vec<DescribeConfigsResourceResult> = found.unwrap_or_default();
@@ -175,6 +175,25 @@ pub(crate) async fn describe_configs(
         }));
     }
     message!(DescribeConfigsResponse { results })
+}
+
+async fn of_group(call: &Call, group: &str) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    let settings = share::settings(call, group).await?.into_iter().map(|(key, value, is_set)| {
+        message!(DescribeConfigsResourceResult {
+            name: key.name.into(),
+            value: Some(value.into()),
+            config_source: if is_set { FROM_GROUP } else { FROM_DEFAULT },
+            config_type: if key.is_number() {
+                INT
+            } else if key.is_flag() || key.default == "true" {
+                BOOLEAN
+            } else {
+                STRING
+            },
+            documentation: Some(key.doc.into()),
+        })
+    });
+    Ok(settings.collect())
 }
 
 /// The settings of a broker by which tools decide what they do.
@@ -243,11 +262,22 @@ async fn alter_all(
             (BROKER, _) if changes().all(|(operation, ..)| *operation == DELETE) => {
                 call.operations.check(Operation::AlterConfigs, Resource::CLUSTER)
             }
-            (GROUP, _) => {
-                invalid("a group has no settings; all groups have those of the coordinators' flags")
+            (GROUP, "") => invalid("the group's id is empty"),
+            (GROUP, _) if changes().any(|(operation, ..)| ![SET, DELETE].contains(operation)) => {
+                Err(invalid_config("no setting of a group is a list".to_owned()))
+            }
+            (GROUP, group) => {
+                let of = |wanted| changes().filter(move |(operation, ..)| *operation == wanted);
+                let set = of(SET)
+                    .map(|(_, key, value)| (key.to_string(), value.unwrap_or_default().to_owned()))
+                    .collect();
+                let unset = of(DELETE).map(|(_, key, _)| key.to_string()).collect();
+                let request =
+                    v1::ConfigureQueueRequest { group_id: group.to_owned(), set, unset, validate_only };
+                share::alter_settings(call, request, resets_others).await
             }
             _ => invalid(
-                "only the settings of topics can be changed; a broker has its settings from its flags",
+                "only the settings of topics and share groups can be changed; a broker has its settings from its flags",
             ),
         };
         outcomes.push(codes::of(&outcome, code_of(resource.id.0)));
@@ -349,7 +379,7 @@ pub(crate) async fn alter_configs(
     message!(IncrementalAlterConfigsResponse { responses: responses.collect() })
 }
 
-/// ListConfigResources. Only topics and brokers have settings.
+/// ListConfigResources. Share groups are listed only if the request names their kind.
 pub(crate) async fn list_config_resources(
     call: &Call,
     request: ListConfigResourcesRequest,
@@ -368,6 +398,15 @@ pub(crate) async fn list_config_resources(
     };
     let topics = found.topics.into_iter().filter_map(|one| Some((TOPIC, one.topic?.name)));
     let all = topics.chain(found.brokers.iter().map(|broker| (BROKER, broker.id.to_string())));
+    let queues = v1::ListGroupsRequest { kinds: vec![v1::GroupKind::Queue as i32], ..Default::default() };
+    let queues = match kinds.contains(&GROUP) {
+        true => call.operations.list_groups(queues).await,
+        false => Ok(Default::default()),
+    };
+    let all = match queues {
+        Ok(queues) => all.chain(queues.groups.into_iter().map(|queue| (GROUP, queue.group_id))),
+        Err(error) => return refused(codes::of_group(&error)),
+    };
     // Version 0 asks only for the settings of clients' metrics.
     let wanted =
         all.filter(|(kind, _)| call.header.version > 0 && (kinds.is_empty() || kinds.contains(kind)));

@@ -5,6 +5,7 @@ use thalweg_core::access::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
 use thalweg_core::access::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 use thalweg_proto::v1;
 use tonic_prost::prost::Message;
 
@@ -227,6 +228,7 @@ pub fn all(name: &str) -> Vec<Call> {
             "ResetOffsets",
             &[(Read, Group), (Read, Topic)],
             v1::ResetOffsetsRequest {
+                kind: 0,
                 group_id: name(),
                 topics: topic_partitions(),
                 to: Some(v1::reset_offsets_request::To::Offset(0)),
@@ -272,6 +274,64 @@ pub fn all(name: &str) -> Vec<Call> {
                 partitions: vec![v1::ProducersPartition { topic: name(), ..Default::default() }],
                 ..Default::default()
             },
+        ),
+        call(
+            "QueueService",
+            "Work",
+            &[(Read, Group), (Read, Topic)],
+            v1::WorkRequest {
+                start: Some(v1::WorkStart {
+                    group_id: name(),
+                    topics: names(),
+                    lock_ms: Some(0),
+                    ..Default::default()
+                }),
+                ..Default::default()
+            },
+        ),
+        call(
+            "QueueService",
+            "Receive",
+            &[(Read, Group), (Read, Topic)],
+            v1::ReceiveRequest { group_id: name(), topics: names(), lock_ms: Some(0), ..Default::default() },
+        ),
+        call(
+            "QueueService",
+            "Settle",
+            &[(Read, Group), (Read, Topic)],
+            v1::SettleRequest {
+                group_id: name(),
+                settlements: vec![v1::Settlement { topic: name(), ..Default::default() }],
+            },
+        ),
+        call(
+            "QueueService",
+            "ConfigureQueue",
+            &[(AlterConfigs, Group), (Write, Topic)],
+            v1::ConfigureQueueRequest {
+                group_id: name(),
+                set: [(DEAD_LETTER_TOPIC.to_owned(), name())].into(),
+                validate_only: true,
+                ..Default::default()
+            },
+        ),
+        call(
+            "QueueService",
+            "DescribeQueue",
+            &[(Describe, Group)],
+            v1::DescribeQueueRequest { group_id: name() },
+        ),
+        call(
+            "QueueService",
+            "ListDeadRecords",
+            &[(Describe, Group), (Read, Topic)],
+            v1::ListDeadRecordsRequest { group_id: name(), topic: name(), ..Default::default() },
+        ),
+        call(
+            "QueueService",
+            "RetryDeadRecords",
+            &[(Read, Group), (Read, Topic)],
+            v1::RetryDeadRecordsRequest { group_id: name(), topic: name(), ..Default::default() },
         ),
         call("AccessService", "DescribeCaller", &[], v1::DescribeCallerRequest {}),
         call("AccessService", "Logout", &[], v1::LogoutRequest {}),

@@ -47,6 +47,7 @@ async fn a_partition_without_a_leader_does_not_fail_a_listing_of_several() {
     let offsets = within(consumer.list_offsets(request));
 
     let request = v1::ResetOffsetsRequest {
+        kind: 0,
         group_id: "g".into(),
         topics: vec![v1::TopicPartitions { topic: "t".into(), ..Default::default() }],
         to: Some(v1::reset_offsets_request::To::Offset(0)),

@@ -372,6 +372,7 @@ async fn a_reset_stops_before_an_open_transaction_or_says_that_it_splits_it() {
     let reset = async |to| {
         let topic = v1::TopicPartitions { topic: "t".into(), partitions: vec![0], ..Default::default() };
         let request = v1::ResetOffsetsRequest {
+            kind: 0,
             group_id: "g".into(),
             topics: vec![topic],
             to: Some(to),

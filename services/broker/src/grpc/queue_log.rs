@@ -1,0 +1,33 @@
+//! `QueueLogService`: scans partitions and copies dead records for the coordinators.
+
+use super::deadline;
+use crate::forward::Forwarder;
+use crate::queue::{Queues, dead_letters, scan};
+use std::sync::Arc;
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::queue_log_service_server::QueueLogService;
+use tonic::{Request, Response, Status};
+
+pub struct QueueLog {
+    pub queues: Arc<Queues>,
+    pub forwarder: Arc<Forwarder>,
+}
+
+#[tonic::async_trait]
+impl QueueLogService for QueueLog {
+    async fn scan(
+        &self,
+        request: Request<internal::ScanRequest>,
+    ) -> Result<Response<internal::ScanResponse>, Status> {
+        let deadline = deadline(request.extensions());
+        Ok(Response::new(scan::scan(&self.forwarder, request.into_inner(), deadline).await?))
+    }
+
+    async fn copy_dead_letters(
+        &self,
+        request: Request<internal::CopyDeadLettersRequest>,
+    ) -> Result<Response<internal::CopyDeadLettersResponse>, Status> {
+        let deadline = deadline(request.extensions());
+        Ok(Response::new(dead_letters::copy(&self.queues, request.into_inner(), deadline).await?))
+    }
+}
