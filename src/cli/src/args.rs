@@ -12,6 +12,7 @@ mod http;
 mod oidc;
 mod operator;
 mod profile;
+pub mod queues;
 pub mod records;
 mod servers;
 mod store;
@@ -92,6 +93,8 @@ pub enum Command {
     Consume(Box<ConsumeArgs>),
     /// List, describe and delete consumer groups, and reset their offsets
     Group(GroupArgs),
+    /// Work on queues, in which many workers share single records, and manage them
+    Queue(queues::QueueArgs),
     /// List, describe and abort transactions
     #[command(visible_alias = "txn")]
     Transaction(TransactionArgs),

@@ -40,7 +40,7 @@ at most 1,000 topics separately and sums up the others as `(other)`. The counter
     page
 }
 
-/// Returns the page of settings: the flags of all servers and the settings of topics.
+/// Returns the page of settings: the flags of all servers and the settings of topics and queues.
 fn configuration() -> String {
     let mut page = "# Configuration
 
@@ -55,6 +55,12 @@ This page is generated from the code; do not edit it. You can set each option as
             .expect("writing to a string cannot fail");
     }
     write!(page, "\n## Topics\n\n{}", topic_keys()).expect("writing to a string cannot fail");
+    page += "\n## Queues\n\n| key | default | allowed | what it does |\n|---|---|---|---|\n";
+    for key in &thalweg_core::queue::settings::KEYS {
+        let default = if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
+        writeln!(page, "| `{}` | {default} | {} | {} |", key.name, cell(&key.allowed()), cell(key.doc))
+            .expect("writing to a string cannot fail");
+    }
     page
 }
 

@@ -105,6 +105,7 @@ mod login;
 mod metadata;
 mod net;
 mod producer;
+mod queue;
 mod raw;
 mod reader;
 mod setters;
@@ -128,6 +129,7 @@ pub use producer::{
     ProducerConfig, ProducerInterceptor, ProducerRecord, Record, RecordMetadata, SendError, Serializer,
     TypedProducer, serializers,
 };
+pub use queue::{Job, JobError, Worker, WorkerConfig};
 pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
     Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig, TopicChange,

@@ -129,6 +129,10 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
         }
         (ErrorCode::UnknownPartition, _) => "GET /topics tells the number of partitions; the first one is 0",
         (ErrorCode::UnknownGroup, _) => "list the groups with GET /groups",
+        (ErrorCode::LockLost, _) => {
+            "go on with the next record; renew the lock of a long job with outcome=renew"
+        }
+        (ErrorCode::WrongGroupKind, _) => "use /groups for consumer groups, and /queues for queues",
         (ErrorCode::TopicAlreadyExists, _) => "use that topic, or choose another name",
         (ErrorCode::OffsetOutOfRange, _) => "choose an offset in that range, or from=earliest",
         (ErrorCode::MessageTooLarge, _) => "send less at once, or raise the topic's max.message.bytes",

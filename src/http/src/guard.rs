@@ -124,7 +124,7 @@ impl Caller {
             Vec::from_iter(wanted.filter(|name| *name != "*" && !name.eq_ignore_ascii_case(CONSOLE_HEADER)));
         let response = Response::builder()
             .status(StatusCode::NO_CONTENT)
-            .header(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, POST, PUT, DELETE")
+            .header(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, POST, PUT, PATCH, DELETE")
             .header(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed.join(", "))
             .header(header::ACCESS_CONTROL_MAX_AGE, 600)
             .header("access-control-allow-private-network", "true");

@@ -13,6 +13,7 @@ mod groups;
 mod guard;
 mod input;
 mod query;
+mod queues;
 mod read;
 mod record_headers;
 mod session;
@@ -127,6 +128,18 @@ impl Front {
             }
             (["groups"], &Method::GET) => groups::list(upstream, query).await,
             (["groups", id], &Method::GET) => groups::describe(upstream, id, query).await,
+            (["queues", id], &Method::GET) => queues::describe(upstream, id, query).await,
+            (["queues", id], &Method::PATCH) => {
+                queues::configure(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", id, "receive"], &Method::POST) => {
+                queues::receive(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", id, "settle"], &Method::POST) => {
+                queues::settle(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
+            (["queues", _], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH")),
+            (["queues", _, "receive" | "settle"], _) => Err(HttpError::wrong_method("POST")),
             (["session"], _) if !caller.may_use_cookie() => {
                 Err(guard::other_site("only the console can log in"))
             }
@@ -141,8 +154,8 @@ impl Front {
             _ => Err(HttpError::refused(
                 StatusCode::NOT_FOUND,
                 format!("the path {} does not exist", head.uri.path()),
-                "use /topics, /topics/NAME/records or /groups; /openapi.json describes them. If a proxy passes its own \
-                 path on, name that with --http-path-prefix. gRPC has the port of --listen",
+                "use /topics, /topics/NAME/records, /groups or /queues/ID; /openapi.json describes them. If a proxy \
+                 passes its own path on, name that with --http-path-prefix. gRPC has the port of --listen",
             )),
         }
     }
@@ -210,6 +223,7 @@ pub fn check_write(query: &str, body: &[u8]) -> bool {
     }
     Cookie::of("").token(&headers);
     let _ = write::Options::parse(Query::parse(query), &headers);
+    let _ = queues::settlements(Query::parse(query), body);
     let _ = read::Options::parse("t", Query::parse(query), &headers);
     let options = write::Options::parse(Query::parse(query), &http::HeaderMap::new());
     options.and_then(|options| options.records(&bytes::Bytes::copy_from_slice(body))).is_ok()

@@ -207,6 +207,8 @@ pub enum GroupBench {
     Subscribe(SubscribeBench),
     /// Measure one consumer of the Rust SDK, and compare it with `bench fetch`
     Consumer(ConsumerBench),
+    /// Measure the workers of a queue, and compare them with a consumer of a group
+    Queue(ConsumerBench),
 }
 
 /// Arguments of `bench group members`.
@@ -284,7 +286,7 @@ pub struct SubscribeBench {
     pub credit_records: u64,
 }
 
-/// Arguments of `bench group consumer`.
+/// Arguments of `bench group consumer` and `bench group queue`.
 #[derive(Debug, Clone, Args)]
 pub struct ConsumerBench {
     /// The topic, the records and the duration.

@@ -1,7 +1,7 @@
 //! `thalweg group`: list, describe and delete consumer groups, and change their committed offsets.
 
 pub mod describe;
-mod offsets;
+pub mod offsets;
 
 use crate::args::{GroupArgs, GroupCommand, StateArg};
 use crate::connect::connect;
@@ -19,7 +19,9 @@ pub async fn run(global: &Global, args: GroupArgs) -> Result<(), CliError> {
     match args.command {
         GroupCommand::List { states, topic } => list(global, &admin, &states, topic.as_deref()).await,
         GroupCommand::Describe { groups } => describe::run(global, &admin, &groups).await,
-        GroupCommand::ResetOffsets(args) => offsets::reset(global, &admin, args).await,
+        GroupCommand::ResetOffsets(args) => {
+            offsets::reset(global, &admin, args, proto::GroupKind::Consumer).await
+        }
         GroupCommand::Delete { groups } => delete(global, &admin, &groups).await,
         GroupCommand::DeleteOffsets { group, topics } => {
             offsets::delete(global, &admin, &group, &topics).await
@@ -97,6 +99,7 @@ fn hint(code: ErrorCode, group: Option<&str>) -> Option<String> {
         ErrorCode::CoordinatorNotAvailable => {
             Some("is a coordinator running? See: thalweg cluster describe".to_owned())
         }
+        ErrorCode::WrongGroupKind => Some("queues have their own commands: thalweg queue --help".to_owned()),
         ErrorCode::UnknownTopic => Some("list the topics: thalweg topic list".to_owned()),
         _ => None,
     }

@@ -13,6 +13,7 @@ pub mod log;
 mod password;
 pub mod produce;
 pub mod profile;
+pub mod queue;
 pub mod serve;
 pub mod topic;
 pub mod transaction;

@@ -5,6 +5,7 @@ mod cluster;
 mod groups;
 mod offsets;
 mod placement;
+mod queues;
 mod topics;
 mod transactions;
 

@@ -12,13 +12,19 @@ use thalweg_client::{Admin, proto};
 use thalweg_core::ErrorCode;
 
 /// Changes committed offsets, or shows the new offsets with a dry run.
-pub async fn reset(global: &Global, admin: &Admin, args: ResetArgs) -> Result<(), CliError> {
+pub async fn reset(
+    global: &Global,
+    admin: &Admin,
+    args: ResetArgs,
+    kind: proto::GroupKind,
+) -> Result<(), CliError> {
     let execute = args.execute;
     let request = proto::ResetOffsetsRequest {
         group_id: args.group.clone(),
         topics: chosen(&args.topics),
         to: Some(target(&args)?),
         dry_run: !execute,
+        kind: kind.into(),
     };
     let results =
         admin.reset_offsets(request).await.map_err(|error| request_error(error, Some(&args.group)))?;

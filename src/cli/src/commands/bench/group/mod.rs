@@ -5,6 +5,7 @@ mod consumer;
 mod heartbeats;
 mod member;
 mod members;
+mod queue;
 mod servers;
 mod subscribe;
 mod subscribed_member;
@@ -36,6 +37,7 @@ pub async fn run(global: &Global, args: &GroupBench) -> Result<(), CliError> {
         GroupBench::Commits(args) => commits::run(global, &client, args).await?,
         GroupBench::Subscribe(args) => subscribe::run(global, &client, args).await?,
         GroupBench::Consumer(args) => consumer::run(&client, args).await?,
+        GroupBench::Queue(args) => queue::run(&client, args).await?,
     };
     report.print(global)
 }

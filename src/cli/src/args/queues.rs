@@ -1,0 +1,162 @@
+//! Arguments of the `queue` command.
+
+use super::{ResetArgs, TopicChoice};
+use crate::values::{key_value, millis};
+use clap::builder::FalseyValueParser;
+use clap::{Args, Subcommand};
+use std::ffi::OsString;
+use std::time::Duration;
+use thalweg_core::units::parse_duration;
+
+#[derive(Debug, Args)]
+pub struct QueueArgs {
+    #[command(subcommand)]
+    pub command: QueueCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum QueueCommand {
+    /// Work on a queue: print and accept its records, or run a command for each
+    #[command(after_help = "Examples:
+  thalweg queue work mailers mails                                print each record, and accept it
+  thalweg queue work mailers mails --concurrency 8 -- ./send.sh   run a command for each record
+
+The command gets the record's value on its standard input, and these variables: QUEUE_TOPIC, QUEUE_PARTITION,
+QUEUE_OFFSET, QUEUE_DELIVERY (1 the first time), and QUEUE_KEY if the key is text of at most 4 KiB.
+Its exit status 0 accepts the record, and --reject-status makes it dead. After any other, the record is delivered again.
+The first Ctrl-C lets the running commands finish.")]
+    Work(WorkArgs),
+    /// List the queues, with their records in each state
+    #[command(visible_alias = "ls")]
+    List,
+    /// Show a queue's settings, workers, and the records in each state
+    Describe {
+        /// Name of the queue
+        #[arg(value_name = "QUEUE")]
+        queue: String,
+    },
+    /// Change the settings of a queue, and create it if necessary
+    #[command(after_help = "Examples:
+  thalweg queue configure mailers --deliveries 10 --pause 5s --dead-letter-topic mails-failed
+  thalweg queue configure accounts --order-by-key
+  thalweg queue configure mailers --unset errors.deadletterqueue.topic.name")]
+    Configure(ConfigureArgs),
+    /// List the dead records of a queue, with the reasons
+    Dead {
+        /// Name of the queue
+        #[arg(value_name = "QUEUE")]
+        queue: String,
+        /// Show only the records of this topic
+        #[arg(long, env = "THALWEG_QUEUE_TOPIC", value_name = "TOPIC")]
+        topic: Option<String>,
+    },
+    /// Send dead records back to the workers
+    #[command(after_help = "Examples:
+  thalweg queue retry mailers                               all that `thalweg queue dead` lists
+  thalweg queue retry mailers --topic mails:0 --offset 42   one record
+  thalweg queue retry mailers --from-dead-letter-topic      also those that their topic no longer has")]
+    Retry(RetryArgs),
+    /// Let a queue forget what it has done, and start again at other offsets. Without --execute, only show them
+    #[command(after_help = "Examples:
+  thalweg queue reset mailers --to-latest --execute     drop all records that wait
+  thalweg queue reset mailers --by-duration 2h --execute   deliver the records of the last two hours again
+
+The queue must have no workers: stop them first.")]
+    Reset(ResetArgs),
+    /// Delete queues. Their topics stay
+    Delete {
+        /// Names of the queues. They must have no workers
+        #[arg(required = true, value_name = "QUEUE")]
+        queues: Vec<String>,
+    },
+}
+
+/// Arguments of `queue work`.
+#[derive(Debug, Args)]
+pub struct WorkArgs {
+    /// Name of the queue. It is created if necessary
+    #[arg(value_name = "QUEUE")]
+    pub queue: String,
+    /// Names of the topics
+    #[arg(required = true, value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Number of records that are locked and worked on at the same time [default: 1 with a command, else 100]
+    #[arg(short = 'j', long, env = "THALWEG_QUEUE_CONCURRENCY", value_name = "N")]
+    pub concurrency: Option<usize>,
+    /// Duration of this worker's locks. They are renewed while a command runs [default: the queue's setting]
+    #[arg(long, env = "THALWEG_QUEUE_WORKER_LOCK", value_name = "TIME", value_parser = parse_duration)]
+    pub lock: Option<Duration>,
+    /// Stop after this number of deliveries
+    #[arg(short = 'n', long, env = "THALWEG_MAX_RECORDS", value_name = "N")]
+    pub max_records: Option<u64>,
+    /// Stop when all records of the topics are accepted or dead
+    #[arg(short = 'e', long, env = "THALWEG_UNTIL_END", value_parser = FalseyValueParser::new())]
+    pub until_end: bool,
+    /// Stop if there is nothing to do for this number of milliseconds
+    #[arg(long, env = "THALWEG_TIMEOUT_MS", value_name = "T", value_parser = millis)]
+    pub timeout_ms: Option<u64>,
+    /// Exit status with which the command rejects a record
+    #[arg(long, env = "THALWEG_QUEUE_REJECT_STATUS", value_name = "N", default_value_t = 65, value_parser = clap::value_parser!(u8).range(1..))]
+    pub reject_status: u8,
+    /// The command to run for each record, with its arguments
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+/// Arguments of `queue configure`. The server checks the values.
+#[derive(Debug, Args)]
+pub struct ConfigureArgs {
+    /// Name of the queue
+    #[arg(value_name = "QUEUE")]
+    pub queue: String,
+    /// How long a delivered record is locked for its worker, from 1s to 12h [default in a new queue: 30s]
+    #[arg(long, env = "THALWEG_QUEUE_LOCK", value_name = "TIME")]
+    pub lock: Option<String>,
+    /// How often a record is delivered before it is dead, from 1 to 100 [default in a new queue: 5]
+    #[arg(long, env = "THALWEG_QUEUE_DELIVERIES", value_name = "N")]
+    pub deliveries: Option<String>,
+    /// Pause after the first failed delivery. Each further one is twice as long [default in a new queue: 1s]
+    #[arg(long, env = "THALWEG_QUEUE_PAUSE", value_name = "TIME")]
+    pub pause: Option<String>,
+    /// Longest pause [default in a new queue: 10m]
+    #[arg(long, env = "THALWEG_QUEUE_MAX_PAUSE", value_name = "TIME")]
+    pub max_pause: Option<String>,
+    /// Where the queue starts in a topic that it has not read before: earliest, latest or by_duration:TIME [default in a
+    /// new queue: earliest]
+    #[arg(long, env = "THALWEG_QUEUE_START", value_name = "WHERE")]
+    pub start: Option<String>,
+    /// read_committed, or read_uncommitted to get the records of open and aborted transactions too [default in a new
+    /// queue: read_committed]
+    #[arg(long, env = "THALWEG_QUEUE_ISOLATION", value_name = "LEVEL")]
+    pub isolation: Option<String>,
+    /// Topic that gets a copy of each dead record. It must exist
+    #[arg(long, env = "THALWEG_QUEUE_DEAD_LETTER_TOPIC", value_name = "TOPIC")]
+    pub dead_letter_topic: Option<String>,
+    /// Deliver the records of one key one after the other. Turn it off with --order-by-key=false
+    #[arg(long, env = "THALWEG_QUEUE_ORDER_BY_KEY", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub order_by_key: Option<String>,
+    /// Any setting, by its name. Can be repeated
+    #[arg(long = "config", env = "THALWEG_QUEUE_CONFIG", value_name = "KEY=VALUE", value_parser = key_value)]
+    pub configs: Vec<(String, String)>,
+    /// Name of a setting that goes back to its default. Can be repeated
+    #[arg(long, env = "THALWEG_QUEUE_UNSET", value_name = "KEY")]
+    pub unset: Vec<String>,
+}
+
+/// Arguments of `queue retry`.
+#[derive(Debug, Args)]
+pub struct RetryArgs {
+    /// Name of the queue
+    #[arg(value_name = "QUEUE")]
+    pub queue: String,
+    /// Only the records of this topic, or of some of its partitions, for example mails:0,1
+    #[arg(long, env = "THALWEG_QUEUE_TOPIC", value_name = "T[:P,...]")]
+    pub topic: Option<TopicChoice>,
+    /// Only the record at this offset. Needs --topic with one partition
+    #[arg(long, env = "THALWEG_QUEUE_OFFSET", value_name = "N", requires = "topic")]
+    pub offset: Option<i64>,
+    /// Write the queue's dead letters to their topics again, where all groups read them. The queue QUEUE.retry remembers
+    /// which are written
+    #[arg(long, env = "THALWEG_QUEUE_FROM_DEAD_LETTER_TOPIC", value_parser = FalseyValueParser::new(), conflicts_with = "topic")]
+    pub from_dead_letter_topic: bool,
+}

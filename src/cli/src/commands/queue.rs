@@ -1,0 +1,92 @@
+//! `thalweg queue`: work on queues, and manage them.
+
+mod dead;
+mod describe;
+mod work;
+
+use super::group::offsets;
+use crate::args::queues::{ConfigureArgs, QueueArgs, QueueCommand};
+use crate::connect::{connect, refused};
+use crate::error::CliError;
+use crate::global::{Global, OutputFormat};
+use crate::output::{print_json, print_line, print_lines};
+use serde_json::json;
+use thalweg_client::{Admin, ClientError, proto};
+use thalweg_core::ErrorCode;
+use thalweg_core::queue::settings;
+
+/// Runs a subcommand.
+pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
+    let client = connect(global).await?;
+    let admin = client.admin();
+    match args.command {
+        QueueCommand::Work(args) => work::run(global, &client, args).await,
+        QueueCommand::List => describe::list(global, &admin).await,
+        QueueCommand::Describe { queue } => describe::describe(global, &admin, &queue).await,
+        QueueCommand::Configure(args) => configure(global, &admin, args).await,
+        QueueCommand::Dead { queue, topic } => dead::list(global, &admin, queue, topic).await,
+        QueueCommand::Retry(args) => dead::retry(global, &client, args).await,
+        QueueCommand::Reset(args) => offsets::reset(global, &admin, args, proto::GroupKind::Queue).await,
+        QueueCommand::Delete { queues } => delete(global, &admin, &queues).await,
+    }
+}
+
+async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Result<(), CliError> {
+    let flags = [
+        (settings::LOCK_DURATION, args.lock),
+        (settings::MAX_DELIVERIES, args.deliveries),
+        (settings::FIRST_PAUSE, args.pause),
+        (settings::LONGEST_PAUSE, args.max_pause),
+        (settings::START, args.start),
+        (settings::ISOLATION, args.isolation),
+        (settings::DEAD_LETTER_TOPIC, args.dead_letter_topic.clone()),
+        (settings::ORDER_BY_KEY, args.order_by_key),
+    ];
+    let set = Vec::from_iter(
+        flags.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(args.configs),
+    );
+    let names = Vec::from_iter(set.iter().map(|(name, _)| name).chain(&args.unset));
+    if let Some(name) = names.iter().find(|name| names.iter().filter(|other| other == name).count() > 1) {
+        return Err(CliError::usage(format!("the setting {name} is given twice")));
+    }
+    let all =
+        admin.configure_queue(&args.queue, set, &args.unset).await.map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
+            _ => request_error(error, &args.queue),
+        })?;
+    match global.output {
+        OutputFormat::Text => print_lines(describe::settings_table(&all)),
+        OutputFormat::Json => {
+            print_json(&json!({"queue": args.queue, "settings": describe::settings_json(&all)}))
+        }
+    }
+}
+
+async fn delete(global: &Global, admin: &Admin, queues: &[String]) -> Result<(), CliError> {
+    for queue in queues {
+        // The call for the deletion would delete a consumer group too.
+        admin.describe_queue(queue).await.map_err(|error| request_error(error, queue))?;
+        admin.delete_group(queue).await.map_err(|error| request_error(error, queue))?;
+        match global.output {
+            OutputFormat::Text => print_line(&format!("deleted queue {queue}"))?,
+            OutputFormat::Json => print_json(&json!({"queue": queue, "deleted": true}))?,
+        }
+    }
+    Ok(())
+}
+
+/// Converts an error, and adds a hint.
+fn request_error(error: ClientError, queue: &str) -> CliError {
+    let hint = match error.code() {
+        Some(ErrorCode::UnknownGroup) => "list the queues: thalweg queue list".to_owned(),
+        Some(ErrorCode::GroupNotEmpty) => {
+            format!("see its workers and records: thalweg queue describe {queue}")
+        }
+        Some(ErrorCode::WrongGroupKind) => format!("describe it: thalweg group describe {queue}"),
+        Some(ErrorCode::InvalidConfig) => {
+            "the settings are explained by: thalweg queue configure --help".to_owned()
+        }
+        _ => return refused(error, None),
+    };
+    CliError::failed(error).with_hint(hint)
+}

@@ -1,0 +1,157 @@
+//! [`Worker`]: runs a handler for each record of a queue.
+
+mod link;
+mod run;
+
+use crate::setters::setters;
+use crate::{Client, ClientError, ConfigError, proto};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_core::PartitionId;
+use thalweg_core::queue::{LOCK_DURATIONS, MAX_RECORDS};
+
+/// The settings of a [`Worker`]. All others belong to the queue: see [`Admin::configure_queue`](crate::Admin::configure_queue).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct WorkerConfig {
+    /// The queue's id.
+    pub group: String,
+    /// The topics to read.
+    pub topics: Vec<String>,
+    /// How many handlers run at the same time. Default 1; at most 10,000.
+    pub concurrency: usize,
+    /// The duration of a lock. Records wait this long if the worker dies. Default: the queue's setting.
+    pub lock: Option<Duration>,
+    /// The worker stops after this many jobs. Default: no limit.
+    pub max_jobs: Option<u64>,
+}
+
+impl WorkerConfig {
+    /// The settings of a worker of this queue and these topics.
+    pub fn new(
+        group: impl Into<String>,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> WorkerConfig {
+        WorkerConfig {
+            group: group.into(),
+            topics: topics.into_iter().map(Into::into).collect(),
+            concurrency: 1,
+            lock: None,
+            max_jobs: None,
+        }
+    }
+}
+
+setters!(WorkerConfig { concurrency: usize, some lock: Duration, some max_jobs: u64, });
+
+/// A record that is locked for this worker.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Job {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The record, with its offset.
+    pub record: proto::Record,
+    /// How often the record has been delivered, this time included.
+    pub delivery_count: u32,
+    /// Whether the record is dead if this job fails.
+    pub is_last_delivery: bool,
+}
+
+/// Why a job is not done. Each error converts to [`JobError::failed`], so a handler can use `?`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobError {
+    outcome: proto::Outcome,
+    pause: Option<Duration>,
+    reason: String,
+}
+
+impl JobError {
+    /// The record is delivered again after the queue's pause. After its last delivery, it is dead.
+    pub fn failed(reason: impl fmt::Display) -> JobError {
+        JobError { outcome: proto::Outcome::Release, pause: None, reason: reason.to_string() }
+    }
+
+    /// Like [`failed`](Self::failed), with this pause. At most 24 hours.
+    pub fn retry_after(pause: Duration) -> JobError {
+        JobError { pause: Some(pause), ..JobError::failed("") }
+    }
+
+    /// The record can never be processed. It is dead.
+    pub fn reject(reason: impl fmt::Display) -> JobError {
+        JobError { outcome: proto::Outcome::Reject, ..JobError::failed(reason) }
+    }
+
+    /// The work has not begun. The record is delivered again at once, and this delivery does not count.
+    pub fn not_begun() -> JobError {
+        JobError { outcome: proto::Outcome::Return, ..JobError::failed("") }
+    }
+}
+
+impl<E: std::error::Error> From<E> for JobError {
+    fn from(error: E) -> JobError {
+        JobError::failed(error)
+    }
+}
+
+/// A worker of a queue. Any number of workers can share a partition.
+///
+/// ```no_run
+/// use thalweg_client::{Client, WorkerConfig};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::connect("127.0.0.1:9292").await?;
+/// let worker = client.worker(WorkerConfig::new("mailers", ["mails"]).concurrency(8));
+/// worker.run(|job| async move { Ok(println!("{:?}", job.record.value)) }).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Worker {
+    client: Client,
+    config: WorkerConfig,
+}
+
+impl Client {
+    /// Makes a worker of a queue. It does nothing until it runs.
+    pub fn worker(&self, config: WorkerConfig) -> Worker {
+        self.begin_use();
+        Worker { client: self.clone(), config }
+    }
+}
+
+impl Worker {
+    /// Calls `handler` for each record, and runs the returned future as a task. Its lock is renewed meanwhile. `Ok`
+    /// accepts the record, and a panic counts as [`JobError::failed`]. The worker connects again after errors that may
+    /// pass, and returns others.
+    ///
+    /// Dropping the future aborts the handlers. Their records are delivered again when their locks have expired.
+    pub async fn run<F>(&self, handler: impl FnMut(Job) -> F) -> Result<(), ClientError>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        self.run_until(std::future::pending(), handler).await
+    }
+
+    /// Like [`run`](Self::run), until `stop` ends. The worker then begins no job, waits for the running ones and for
+    /// their settlements, and gives back all other records.
+    pub async fn run_until<F>(
+        &self,
+        stop: impl Future<Output = ()>,
+        handler: impl FnMut(Job) -> F,
+    ) -> Result<(), ClientError>
+    where
+        F: Future<Output = Result<(), JobError>> + Send + 'static,
+    {
+        if !(1..=MAX_RECORDS as usize).contains(&self.config.concurrency) {
+            return Err(ConfigError::new("concurrency", format!("it must be from 1 to {MAX_RECORDS}")).into());
+        }
+        if self.config.lock.is_some_and(|lock| !LOCK_DURATIONS.contains(&lock)) {
+            return Err(ConfigError::new("lock", "it must be from 1 s to 12 h").into());
+        }
+        run::run(self, stop, handler).await
+    }
+}

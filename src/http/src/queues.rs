@@ -1,0 +1,209 @@
+//! Queues: receives and settles records, and describes and configures a queue.
+
+use crate::error::HttpError;
+use crate::json_response;
+use crate::query::Query;
+use crate::upstream::Upstream;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use serde_json::{Map, Value, json};
+use std::fmt::Write;
+use thalweg_core::units::parse_duration;
+use thalweg_json::fields_json;
+use thalweg_proto::v1::queue_service_client::QueueServiceClient;
+use thalweg_proto::{ApiError, v1};
+use tonic::body::Body;
+
+/// How long a request waits for a record if it does not say, in milliseconds. Proxies usually allow 30 s or more.
+const DEFAULT_WAIT_MS: u32 = 20_000;
+
+fn queues(upstream: Upstream) -> QueueServiceClient<Upstream> {
+    QueueServiceClient::new(upstream).max_decoding_message_size(usize::MAX)
+}
+
+fn millis(query: &mut Query, name: &'static str) -> Result<Option<u32>, HttpError> {
+    query.with(name, "a time such as 500ms, 30s or 5m", |text| {
+        parse_duration(text).ok()?.as_millis().try_into().ok()
+    })
+}
+
+fn no_content() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
+}
+
+/// Serves `POST /queues/ID/receive`: one line of JSON for each record, with its receipt.
+pub(crate) async fn receive(
+    upstream: Upstream,
+    id: &str,
+    mut query: Query,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    let request = v1::ReceiveRequest {
+        group_id: id.to_owned(),
+        topics: query.all("topic").iter().map(|name| String::from_utf8_lossy(name).into_owned()).collect(),
+        max_records: query.number("limit")?,
+        max_wait_ms: millis(&mut query, "wait")?.or(Some(DEFAULT_WAIT_MS)),
+        lock_ms: millis(&mut query, "lock")?,
+        max_bytes: None,
+    };
+    query.finish()?;
+    if request.topics.is_empty() || !body.trim_ascii().is_empty() {
+        return Err(HttpError::invalid(
+            "the request needs the parameter topic, and has no body",
+            "use /queues/ID/receive?topic=NAME",
+        ));
+    }
+    let mut lines = String::new();
+    for delivery in queues(upstream).receive(request).await?.into_inner().deliveries {
+        let v1::Delivery { topic, partition, lock_id, .. } = &delivery;
+        for record in &delivery.records {
+            let headers = record.headers.iter().map(|header| (header.stored_key(), header.value.as_deref()));
+            let mut line = fields_json(
+                (*partition, record.offset, record.timestamp_ms()),
+                record.key.as_deref(),
+                record.value.as_deref(),
+                headers,
+            );
+            (line["topic"], line["receipt"]) =
+                (json!(topic), json!(format!("{topic}:{partition}:{}:{lock_id:016x}", record.offset)));
+            (line["delivery_count"], line["is_last_delivery"]) =
+                (json!(delivery.delivery_count), json!(delivery.is_last_delivery));
+            line["lock_ms"] = json!(delivery.lock_ms);
+            let _ = writeln!(lines, "{line}");
+        }
+    }
+    if lines.is_empty() {
+        return Ok(no_content());
+    }
+    let mut response = Response::new(Body::new(lines));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
+    Ok(response)
+}
+
+/// The receipts of a request to settle, and their settlements.
+pub(crate) fn settlements(
+    mut query: Query,
+    body: &[u8],
+) -> Result<(Vec<String>, Vec<v1::Settlement>), HttpError> {
+    let named = |text: &str| {
+        v1::Outcome::from_str_name(&format!("OUTCOME_{}", text.to_ascii_uppercase()))
+            .filter(|_| !text.eq_ignore_ascii_case("unspecified"))
+    };
+    let outcome = query
+        .with("outcome", "accept, release, reject, renew or return", named)?
+        .unwrap_or(v1::Outcome::Accept);
+    let (pause, lock, reason) =
+        (millis(&mut query, "pause")?, millis(&mut query, "lock")?, query.text("reason")?);
+    let is_failure = matches!(outcome, v1::Outcome::Release | v1::Outcome::Reject);
+    if (pause.is_some() && outcome != v1::Outcome::Release)
+        || (lock.is_some() && outcome != v1::Outcome::Renew)
+        || !(reason.is_empty() || is_failure)
+    {
+        return Err(HttpError::invalid(
+            "a parameter does not fit the outcome",
+            "pause goes with release, lock with renew, and reason with release or reject",
+        ));
+    }
+    let duration_ms = pause.or(lock);
+    let reason = String::from_iter(reason.chars().take(thalweg_core::queue::MAX_REASON_BYTES));
+    let mut receipts = Vec::from_iter(
+        query.all("receipt").iter().map(|receipt| String::from_utf8_lossy(receipt).into_owned()),
+    );
+    query.finish()?;
+    receipts.extend(
+        String::from_utf8_lossy(body).trim_start_matches('\u{feff}').split_whitespace().map(str::to_owned),
+    );
+    let settlement = |receipt: &String| {
+        let [topic, partition, offset, lock_id] = Vec::from_iter(receipt.splitn(4, ':')).try_into().ok()?;
+        Some(v1::Settlement {
+            topic: topic.to_owned(),
+            partition: partition.parse().ok()?,
+            offset: offset.parse().ok()?,
+            last_offset: None,
+            lock_id: u64::from_str_radix(lock_id, 16).ok()?,
+            outcome: outcome as i32,
+            duration_ms,
+            reason: reason.clone(),
+        })
+    };
+    match receipts.iter().map(settlement).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()) {
+        Some(settlements) => Ok((receipts, settlements)),
+        None => Err(HttpError::invalid(
+            "a receipt is missing or not valid",
+            "send the field receipt of a received record as the parameter receipt, or one on each line of the body",
+        )),
+    }
+}
+
+/// Serves `POST /queues/ID/settle`.
+pub(crate) async fn settle(
+    upstream: Upstream,
+    id: &str,
+    query: Query,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    let (receipts, settlements) = settlements(query, body)?;
+    let failures = queues(upstream)
+        .settle(v1::SettleRequest { group_id: id.to_owned(), settlements })
+        .await?
+        .into_inner()
+        .failures;
+    let failed = Vec::from_iter(failures.iter().filter_map(|one| {
+        let error = ApiError::from_proto(one.error.as_ref()?);
+        Some(json!({"receipt": receipts.get(one.index as usize), "code": error.code.as_str(), "message": error.message}))
+    }));
+    let status = if failed.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    Ok(json_response(
+        status,
+        &json!({"settled": receipts.len().saturating_sub(failed.len()), "failed": failed}),
+    ))
+}
+
+/// Serves `GET /queues/ID`. The fields have the names that `thalweg queue describe -o json` gives them.
+pub(crate) async fn describe(
+    upstream: Upstream,
+    id: &str,
+    query: Query,
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    let queue = queues(upstream)
+        .describe_queue(v1::DescribeQueueRequest { group_id: id.to_owned() })
+        .await?
+        .into_inner();
+    let sum = v1::QueuePartition::sum(&queue.partitions);
+    let mut described = Value::from_iter(sum.figures());
+    (described["queue"], described["worker_count"]) = (json!(id), json!(queue.workers.len()));
+    (described["problem"], described["settings"]) =
+        (json!(Some(sum.problem).filter(|text| !text.is_empty())), settings_json(queue.settings));
+    Ok(json_response(StatusCode::OK, &described))
+}
+
+/// Serves `PATCH /queues/ID`. The body is an object with settings, in which null resets one.
+pub(crate) async fn configure(
+    upstream: Upstream,
+    id: &str,
+    query: Query,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    let remedy = r#"send an object of settings, such as {"share.delivery.count.limit": 10}"#;
+    let given: Map<String, Value> =
+        serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
+            .map_err(|error| HttpError::invalid(format!("the body is not valid: {error}"), remedy))?;
+    let mut request = v1::ConfigureQueueRequest { group_id: id.to_owned(), ..Default::default() };
+    for (name, value) in given {
+        match value {
+            Value::Null => request.unset.push(name),
+            Value::String(text) => drop(request.set.insert(name, text)),
+            other => drop(request.set.insert(name, other.to_string())),
+        }
+    }
+    let settings = queues(upstream).configure_queue(request).await?.into_inner().settings;
+    Ok(json_response(StatusCode::OK, &json!({"queue": id, "settings": settings_json(settings)})))
+}
+
+fn settings_json(settings: Vec<v1::QueueSetting>) -> Value {
+    settings.into_iter().map(|one| (one.name, one.value)).collect()
+}
