@@ -3,8 +3,8 @@
 //! One call writes one batch to one partition, so a copy that fails and is repeated doubles nothing, unless the
 //! batch was written and its answer got lost.
 
-use super::Queues;
 use super::read::{Form, read};
+use super::{Queues, check};
 use crate::forward;
 use crate::produce::topic_settings;
 use crate::read::decode::weight;
@@ -38,6 +38,8 @@ pub async fn copy(
     let (settings, count) = topic_settings(metadata, topic)
         .zip(metadata.partition_count(topic))
         .ok_or_else(|| unknown_topic(topic))?;
+    // The topic may have changed since it was named.
+    check::dead_letter_topic(queues, topic, false)?;
     let room = settings.max_message_bytes.saturating_sub(HEADER_LEN);
 
     let mut left = MAX_LETTERS;

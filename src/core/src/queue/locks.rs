@@ -1,6 +1,6 @@
 //! Chooses the records that a worker gets, and locks them.
 
-use super::MAX_RANGES;
+use super::orders::TOO_MANY_RANGES;
 use super::partition::{Partition, Step};
 use super::runs::{Company, Held, Holder, Run, State};
 use super::state::{Queue, Time};
@@ -59,6 +59,11 @@ impl Queue {
         self.available.iter().any(|partitions| !partitions.is_empty())
     }
 
+    /// Whether one of these partitions has one.
+    pub fn has_available_in(&self, is_wanted: impl Fn(TopicIdPartition) -> bool) -> bool {
+        self.available.iter().flatten().any(|at| is_wanted(*at))
+    }
+
     /// Locks records in the partitions for which `is_wanted` returns `true`. They may be delivered when the queue's
     /// changes are durable.
     pub fn lock(
@@ -110,7 +115,7 @@ impl Queue {
             locked if locked >= self.settings.max_locks => {
                 format!("{locked} locked records ({})", super::settings::MAX_LOCKS)
             }
-            _ => format!("{MAX_RANGES} ranges of unsettled records"),
+            _ => TOO_MANY_RANGES.to_owned(),
         };
         Some(format!(
             "partition {} of topic {topic} has {what}; it delivers more when some are settled",

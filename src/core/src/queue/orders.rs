@@ -15,12 +15,18 @@ use std::time::Duration;
 const QUEUE_LOOKAHEAD: i64 = 50_000;
 /// The least and the most that it looks ahead in one partition.
 const PARTITION_LOOKAHEAD: (i64, i64) = (100, 10_000);
-/// The most ranges that a partition adds to, and the most dead ranges that it remembers, while its shard is full.
+/// How many ranges a queue keeps at most, over all its partitions, to find records behind those that wait for their key.
+const HELD_BACK_RANGES: usize = 100_000;
+/// The most ranges that a partition adds to while its shard is full: of unsettled records, and of dead ones.
 const RANGES_IN_FULL_SHARD: usize = 100;
 /// The most ranges in one copy.
 const MAX_COPIED_RANGES: usize = 1_000;
 /// How long a partition delivers nothing after a broker could not read it.
 const UNREADABLE_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a full partition has.
+pub(super) const TOO_MANY_RANGES: &str =
+    "too many ranges of unsettled records, alone or with the other queues of its shard";
 
 /// Work for the leader of a partition. Each order needs exactly one result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -107,7 +113,7 @@ pub struct CopyOrder {
 /// What a queue must know about its surroundings to give orders.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Planning {
-    /// Whether a worker waits for records.
+    /// Whether to look for records behind those that wait for their key, because a worker is idle.
     pub has_idle_worker: bool,
     /// Whether the queues of the shard together have as many ranges as they may.
     pub is_shard_full: bool,
@@ -127,6 +133,10 @@ pub(super) struct Progress {
     is_at_end: bool,
     /// Whether to scan although no records are needed, to learn of deleted and lost ones.
     needs_check: bool,
+    /// Whether it needs records, and has no room for them.
+    pub(super) is_full: bool,
+    /// The number of dead ranges that need no copy, when orders were last given.
+    dead_ranges: Option<usize>,
     is_copying: bool,
     scan_problem: Option<String>,
     pub(super) copy_problem: Option<String>,
@@ -152,9 +162,11 @@ impl Progress {
     pub(super) fn problem(&self, counts: Counts) -> Option<String> {
         let copy = self.copy_problem.as_ref().filter(|_| counts.uncopied > 0);
         let copy = copy.map(|problem| format!("dead letters cannot be written: {problem}"));
-        copy.or_else(|| {
-            self.scan_problem.as_ref().map(|problem| format!("the partition cannot be read: {problem}"))
-        })
+        let scan =
+            self.scan_problem.as_ref().map(|problem| format!("the partition cannot be read: {problem}"));
+        let full =
+            || format!("the partition has {TOO_MANY_RANGES}; it takes in no more until some are settled");
+        copy.or(scan).or_else(|| self.is_full.then(full))
     }
 }
 
@@ -167,7 +179,7 @@ impl Queue {
         }
         let lookahead = (QUEUE_LOOKAHEAD / self.partition_count().max(1) as i64)
             .clamp(PARTITION_LOOKAHEAD.0, PARTITION_LOOKAHEAD.1);
-        let mut orders = Vec::new();
+        let (held_back, mut orders) = (HELD_BACK_RANGES / self.partition_count().max(1), Vec::new());
         for at in wanted {
             let Some(topic) = self.name_of(at).cloned() else { continue };
             let is_old = self
@@ -178,8 +190,17 @@ impl Queue {
                 .flatten()
                 .is_some_and(|(id, count)| id == at.topic && at.partition.get() < count);
             let is_held_back = self.change(at, now, |partition, step| {
-                let kept = if planning.is_shard_full { RANGES_IN_FULL_SHARD } else { MAX_DEAD_RANGES };
-                partition.forget_dead(kept, step);
+                // In a full shard, the list of dead records does not grow. Other queues must not make it shorter.
+                let before = partition.progress.dead_ranges.filter(|_| planning.is_shard_full);
+                partition.forget_dead(
+                    before.map_or(MAX_DEAD_RANGES, |count| count.max(RANGES_IN_FULL_SHARD)),
+                    step,
+                );
+                partition.progress.dead_ranges = Some(partition.finished_dead_ranges(step));
+                let planning = Planning {
+                    has_idle_worker: planning.has_idle_worker && partition.size(step) < held_back,
+                    ..planning
+                };
                 orders.extend(partition.copy_order(&topic, step).map(Order::Copy));
                 let start = if is_old { step.settings.start } else { Start::Earliest };
                 orders.extend(
@@ -266,9 +287,10 @@ impl Partition {
             }
         };
         let room = if planning.is_shard_full { RANGES_IN_FULL_SHARD } else { MAX_RANGES }
-            .saturating_sub(self.runs.len());
+            .saturating_sub(self.size(step));
         let needs_records = self.runs.counts().ready < lookahead / 2
             || (planning.has_idle_worker && self.is_held_back_by_keys(step));
+        self.progress.is_full = needs_records && room == 0;
         let max_records = if needs_records { lookahead.min(room as i64) as u32 } else { 0 };
         if max_records == 0 && !self.progress.needs_check {
             return None;

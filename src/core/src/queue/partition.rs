@@ -1,12 +1,12 @@
 //! [`Partition`]: what happens to the records of one partition of a queue.
 
+use super::MAX_REASON_BYTES;
 use super::orders::Progress;
-use super::pages::{Pages, offsets_of};
+use super::pages::{PAGE_OFFSETS, Pages, offsets_of};
 use super::runs::{Company, Counts, Holder, Run, Runs, State, Workers};
 use super::settings::Settings;
 use super::state::Time;
 use super::stored::{Cursor, Page, QueueChange};
-use super::{MAX_RANGES, MAX_REASON_BYTES};
 use crate::Timestamp;
 use crate::group::assignor::TopicIdPartition;
 use crate::planted::{Bug, planted};
@@ -342,12 +342,26 @@ impl Partition {
         )
     }
 
+    /// The number of dead runs that need no copy.
+    pub(super) fn finished_dead_ranges(&self, step: &Step<'_>) -> usize {
+        let without_topic = step.settings.dead_letter_topic.is_none().then(|| self.runs.dead(false).len());
+        self.runs.dead(true).len() + without_topic.unwrap_or(0)
+    }
+
+    /// The number of the other runs. A long run counts once for each page, because it is loaded in such parts.
+    pub(super) fn size(&self, step: &Step<'_>) -> usize {
+        let Counts { ready, locked, paused, uncopied, .. } = self.runs.counts();
+        let records =
+            ready + locked + paused + if step.settings.dead_letter_topic.is_some() { uncopied } else { 0 };
+        (self.runs.len() - self.finished_dead_ranges(step)).max((records / PAGE_OFFSETS) as usize)
+    }
+
     /// Forgets the oldest dead runs that need no copy, until at most `most` of them are left.
     pub(super) fn forget_dead(&mut self, most: usize, step: &mut Step<'_>) {
-        let kinds: &[bool] = if step.settings.dead_letter_topic.is_some() { &[true] } else { &[true, false] };
-        while kinds.iter().map(|is_copied| self.runs.dead(*is_copied).len()).sum::<usize>() > most {
+        while self.finished_dead_ranges(step) > most {
             // Those with a copy can still be found elsewhere.
-            let oldest = kinds.iter().find_map(|is_copied| self.runs.dead(*is_copied).first_key_value());
+            let oldest =
+                [true, false].into_iter().find_map(|is_copied| self.runs.dead(is_copied).first_key_value());
             let Some((first, run)) = oldest else { return };
             self.replace(*first..run.end, step, |_, _| None);
         }
@@ -355,16 +369,13 @@ impl Partition {
 
     pub(super) fn summary(&self) -> PartitionSummary {
         let first = self.runs.first_live();
-        let full = (self.runs.len() >= MAX_RANGES).then(|| {
-            format!("the partition has {MAX_RANGES} ranges of unsettled records; it takes in no more until some are settled")
-        });
         PartitionSummary {
             start: self.cursor.map(|cursor| first.map_or(cursor.next, |(first, _)| first)),
             scanned: self.cursor.map_or(0, |cursor| cursor.next),
             counts: self.runs.counts(),
             dead_total: self.cursor.map_or(0, |cursor| cursor.dead_total),
             oldest: first.map(|(_, run)| run.timestamp),
-            problem: self.progress.problem(self.runs.counts()).or(full),
+            problem: self.progress.problem(self.runs.counts()),
         }
     }
 }
@@ -378,9 +389,8 @@ fn after(run: Run, outcome: Outcome<'_>, step: &Step<'_>) -> Option<Run> {
             return Some(Run { state: dead(&explained("rejected", reason)), lock: 0, ..run });
         }
         Outcome::Renew(wanted) => {
-            let State::Locked { holder, duration, .. } = run.state else { return Some(run) };
-            // The worker has survived the record so far, so it may get others again.
-            let (duration, company) = (wanted.unwrap_or(duration), Company::Any);
+            let State::Locked { holder, duration, company, .. } = run.state else { return Some(run) };
+            let duration = wanted.unwrap_or(duration);
             return Some(Run {
                 state: State::Locked { holder, until: step.now.steady + duration, duration, company },
                 ..run

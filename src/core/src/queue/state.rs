@@ -1,12 +1,12 @@
 //! [`Queue`]: the settings, topics and partitions of one queue.
 
+use super::MAX_TOPICS;
 use super::locks::Draining;
 use super::orders::Progress;
 use super::partition::{DeadRange, Event, Outcome, Owner, Partition, PartitionSummary, Settled, Step};
 use super::runs::{Company, Holder, Run, Workers};
 use super::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
 use super::stored::{Cursor, Page, QueueChange, QueueValue};
-use super::{MAX_RANGES, MAX_TOPICS};
 use crate::access::Reader;
 use crate::config::Overrides;
 use crate::group::TopicLookup;
@@ -454,7 +454,7 @@ impl Queue {
         }
         set(
             &mut self.limited,
-            is_served && if offered.contains(&true) { !has_room } else { runs.len() >= MAX_RANGES },
+            is_served && if offered.contains(&true) { !has_room } else { progress.is_full },
         );
         set(&mut self.catching_up, is_served && progress.is_catching_up());
         set(&mut self.with_locks, runs.counts().locked > 0);

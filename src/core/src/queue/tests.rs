@@ -45,6 +45,7 @@ struct World {
     waiting_scan: Option<ScanOrder>,
     copies: Vec<CopyOrder>,
     last_lock: u64,
+    is_shard_full: bool,
 }
 
 impl World {
@@ -53,8 +54,17 @@ impl World {
             (Queue::new(false), Time { steady: Duration::ZERO, wall: Timestamp(1_000_000) });
         queue.start(0, now);
         let (records, stored, copies) = Default::default();
-        let mut world =
-            World { queue, now, records, log: 0..0, stored, waiting_scan: None, copies, last_lock: 0 };
+        let mut world = World {
+            queue,
+            now,
+            records,
+            log: 0..0,
+            stored,
+            waiting_scan: None,
+            copies,
+            last_lock: 0,
+            is_shard_full: false,
+        };
         world.configure(settings).unwrap();
         world.queue.subscribe([name("jobs")].iter(), &Topics(Some((AT.topic, 1))), 10, now).unwrap();
         world.run();
@@ -102,9 +112,10 @@ impl World {
     fn run(&mut self) {
         let mut orders = Vec::from_iter(self.waiting_scan.take().map(Order::Scan));
         loop {
-            orders.extend(
-                self.queue.take_orders(Planning { has_idle_worker: true, is_shard_full: false }, self.now),
-            );
+            orders.extend(self.queue.take_orders(
+                Planning { has_idle_worker: true, is_shard_full: self.is_shard_full },
+                self.now,
+            ));
             match orders.pop() {
                 None => break,
                 Some(Order::Copy(order)) => self.copies.push(order),
@@ -407,9 +418,50 @@ fn at_a_limit_the_queue_names_it_and_loses_nothing() {
         assert!(world.settle(*first..last + 1, lock, Outcome::Release(None, "")));
         (lock, offsets) = world.offsets(1, 5_000);
     }
-    assert!(world.queue.limit(|_| true).unwrap().contains("250000 ranges"));
+    assert!(world.queue.limit(|_| true).unwrap().contains("too many ranges"));
     assert!(world.settle(5_000..10_000, 2, Outcome::Accept));
     assert_eq!(world.offsets(1, 10).1, Vec::from_iter(250_000..250_005));
+}
+
+#[test]
+fn a_full_shard_takes_no_dead_record_from_a_small_queue_and_does_not_stop_it() {
+    let mut world = World::new(&[(FIRST_PAUSE, "1h")]);
+    world.append(vec![None; 150]);
+    let (lock, _) = world.lock(1, 150);
+    assert!(world.settle(0..150, lock, Outcome::Reject("")));
+    world.is_shard_full = true;
+    world.append([None]);
+    world.append(vec![None; 200]);
+    let (lock, offsets) = world.offsets(1, 1_000);
+    assert_eq!((world.dead().len(), offsets.len()), (150, 100));
+    assert!(world.settle(150..250, lock, Outcome::Release(None, "")));
+    assert!(world.summary().problem.unwrap().contains("shard") && world.queue.limit(|_| true).is_some());
+    world.is_shard_full = false;
+    world.queue.check_logs();
+    world.run();
+    assert_eq!((world.summary().problem, world.offsets(1, 1_000).1.len()), (None, 101));
+}
+
+#[test]
+fn the_search_for_other_keys_has_a_limit() {
+    let mut world = World::new(&[(ORDER_BY_KEY, "true")]);
+    world.append(vec![Some(1); 90_000].into_iter().chain([Some(2)]).chain(vec![Some(1); 50_000]));
+    assert_eq!((world.offsets(1, 1).1, world.offsets(1, 1).1), (vec![0], vec![90_000]));
+    assert_eq!(world.summary().scanned, 100_000);
+}
+
+#[test]
+fn a_renewal_does_not_give_a_suspect_record_neighbours() {
+    let mut world = World::new(&[(MAX_DELIVERIES, "2"), (LOCK_DURATION, "5s")]);
+    world.append([None, None]);
+    world.lock(1, 2);
+    world.wait(7);
+    let (lock, offsets) = world.offsets(1, 2);
+    assert!(offsets == [0] && world.settle(0..1, lock, Outcome::Renew(None)));
+    world.wait(4);
+    assert!(world.settle(0..1, lock, Outcome::Renew(None)));
+    world.wait(4);
+    assert_eq!(world.offsets(1, 2).1, []);
 }
 
 #[test]

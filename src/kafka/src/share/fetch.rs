@@ -100,7 +100,11 @@ pub(crate) async fn fetch(call: &Call, request: ShareFetchRequest) -> ShareFetch
     // The acknowledgements and the new locks usually share one write.
     let settling =
         settle(call, &group, session.holder, &acknowledged, (request.is_renew_ack, session.closed.is_some()));
-    let ((settled_lock_ms, settled), locked) = join(settling, locking).await;
+    // A release that is repeated must not find its record locked again.
+    let has_release =
+        acknowledged.iter().flat_map(|(_, batches)| batches).any(|(.., kinds)| kinds.contains(&RELEASE));
+    let ((settled_lock_ms, settled), locked) =
+        if has_release { (settling.await, locking.await) } else { join(settling, locking).await };
     let (lock_ms, locked) = locked.unwrap_or_else(|error| {
         // The member asks again after an error that may pass.
         for at in fetched.iter().filter(|_| error.retriable() == Retriable::No) {

@@ -334,7 +334,8 @@ impl Shard {
         let result = step(entry, time);
         let served = entry.serve_waiters(time);
         let planning = Planning {
-            has_idle_worker: !entry.waiters.is_empty(),
+            // Records that wait for their key must leave room for other queues.
+            has_idle_worker: !entry.waiters.is_empty() && queues.sizes.ranges < MAX_RANGES / 2,
             is_shard_full: queues.sizes.ranges >= MAX_RANGES,
         };
         let orders = entry.queue.take_orders(planning, time);

@@ -37,7 +37,7 @@ impl Shard {
         is_repeated: bool,
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
-        let image = cx.topics.image();
+        let (image, group) = (cx.topics.image(), cx.id);
         self.in_queue(cx, |entry, time| {
             // Also a failure is true only if this coordinator still owns the shard.
             entry.must_write = true;
@@ -65,6 +65,9 @@ impl Shard {
                 ranges += matched + dead + other;
                 if request.undelivered() == Undelivered::Unreadable {
                     entry.queue.unreadable(at, time);
+                }
+                if request.undelivered() == Undelivered::Deleted {
+                    tracing::warn!(%group, one.topic, one.partition, ?offsets, "records were deleted before the queue was done with them");
                 }
                 let is_done = match outcome {
                     Outcome::Accept if is_repeated => dead + other == 0,

@@ -85,10 +85,16 @@ impl Entry {
 
     /// Locks records for the calls that wait. Returns each served call with the time of its timer and its reply.
     pub(super) fn serve_waiters(&mut self, time: Time) -> Vec<(CallId, Duration, QueueReply)> {
-        let mut served = Vec::new();
+        let (mut served, mut without_records) = (Vec::new(), None);
         for (call, waiter) in self.waiters.iter().filter(|(_, waiter)| waiter.request.max_records > 0) {
             if !self.queue.has_available() {
                 break;
+            }
+            // Most workers want the same. If only other topics have records, those are looked at once.
+            let wanted = Some((&waiter.by_id, &waiter.partitions));
+            if wanted == without_records || !self.queue.has_available_in(|at| waiter.wants(at)) {
+                without_records = wanted;
+                continue;
             }
             let grants = self.queue.lock(waiter.request, |at| waiter.wants(at), time);
             if !grants.is_empty() {

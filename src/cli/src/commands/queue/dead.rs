@@ -1,17 +1,21 @@
 //! `thalweg queue dead` and `retry`.
 
 use super::request_error;
-use super::work::{Halt, until_done};
+use super::work::{Halt, until_all};
 use crate::args::queues::RetryArgs;
+use crate::connect::refused;
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
 use crate::output::{print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use thalweg_client::{
-    Admin, Client, Header, Job, Producer, ProducerConfig, ProducerRecord, WorkerConfig, proto,
+    Admin, Client, Header, Job, JobError, Producer, ProducerConfig, ProducerRecord, Start, WorkerConfig,
+    proto,
 };
+use thalweg_core::PartitionId;
 use thalweg_core::queue::DEAD_LETTER_HEADER;
 use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 
@@ -119,30 +123,47 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
     let producer = Arc::new(
         client.producer(ProducerConfig::default()).await.map_err(|error| request_error(error, queue))?,
     );
+    // Records that die again meanwhile must not keep the command running.
+    let mut ends = Vec::new();
+    for index in
+        0..client.metadata(&topic).await.map_err(|error| refused(error, Some(&topic)))?.partitions.len()
+    {
+        let end = admin.offset_of(&topic, PartitionId(index as i32), Start::Latest).await;
+        ends.push(end.map_err(|error| refused(error, Some(&topic)))?.get());
+    }
+    let sources = Arc::new(BTreeSet::from_iter(described.partitions.into_iter().map(|one| one.topic)));
     let config = WorkerConfig::new(format!("{queue}.retry"), [topic]).concurrency(LETTERS_AT_ONCE);
     let (written, halt) = (Arc::new(AtomicI64::new(0)), Halt::default());
-    // Records that die again meanwhile must not keep the command running.
-    let started = crate::time::now().as_millis();
+    let end_of = |partition: i32| ends.get(partition as usize).copied().unwrap_or(0);
     let handler = |job: Job| {
+        let (is_new, sources) = (job.record.offset >= end_of(job.partition.get()), Arc::clone(&sources));
         let (producer, written, halt, queue) =
             (Arc::clone(&producer), Arc::clone(&written), halt.clone(), queue.to_owned());
         async move {
-            if job.record.timestamp_ms.is_some_and(|at| at > started) {
-                return Err(halt.stop(Ok(())));
+            if is_new {
+                return Err(JobError::not_begun());
             }
-            let is_written =
-                write_letter(&producer, &queue, &job).await.map_err(|error| halt.stop(Err(error)))?;
+            let is_written = write_letter(&producer, &queue, &sources, &job)
+                .await
+                .map_err(|error| halt.stop(Err(error)))?;
             written.fetch_add(is_written.into(), Ordering::Relaxed);
             Ok(())
         }
     };
-    let done = until_done(&admin, &config);
+    let done = until_all(&admin, &config, |one| {
+        one.start_offset.is_some_and(|start| start >= end_of(one.partition))
+    });
     halt.run(&client.worker(config.clone()), &config.group, done, handler).await?;
     Ok(written.load(Ordering::Relaxed))
 }
 
-/// Returns `false` if the letter is of another group, or lacks parts of its record.
-async fn write_letter(producer: &Producer, queue: &str, job: &Job) -> Result<bool, CliError> {
+/// Returns `false` if the letter is of another group, lacks parts of its record, or names a topic that is not one of `sources`.
+async fn write_letter(
+    producer: &Producer,
+    queue: &str,
+    sources: &BTreeSet<String>,
+    job: &Job,
+) -> Result<bool, CliError> {
     let all = &job.record.headers;
     // A record that has died twice has the headers twice.
     let origin = |name: &str| {
@@ -155,9 +176,13 @@ async fn write_letter(producer: &Producer, queue: &str, job: &Job) -> Result<boo
         .ok()
     };
     let Some(topic) = origin("topic").filter(|_| origin("group") == Some(queue)) else { return Ok(false) };
-    if let Some(parts) = origin("omitted") {
+    // Whoever may write to the dead-letter topic can name any topic.
+    let foreign = (!sources.contains(topic)).then(|| format!("the queue does not read the topic {topic:?}"));
+    if let Some(why) =
+        foreign.or(origin("omitted").map(|parts| format!("it lacks the record's {}", parts.escape_debug())))
+    {
         eprintln!(
-            "warning: the letter at offset {} of {}-{} is not sent back: it lacks the record's {parts}",
+            "warning: the letter at offset {} of {}-{} is not sent back: {why}",
             job.record.offset, job.topic, job.partition
         );
         return Ok(false);

@@ -14,6 +14,7 @@ use std::io::Write;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
+use thalweg_client::proto::QueuePartition;
 use thalweg_client::{Admin, Client, Job, JobError, Worker, WorkerConfig};
 use thalweg_core::ErrorCode;
 use thalweg_json::fields_json;
@@ -60,7 +61,7 @@ pub async fn run(global: &Global, client: &Client, args: WorkArgs) -> Result<(),
     };
     let done = async {
         tokio::select! {
-            Some(done) = OptionFuture::from(args.until_end.then(|| until_done(&admin, &config))) => done,
+            Some(done) = OptionFuture::from(args.until_end.then(|| until_all(&admin, &config, is_done))) => done,
             Some(()) = OptionFuture::from(args.timeout_ms.map(|ms| until_idle(running.subscribe(), Duration::from_millis(ms)))) => Ok(()),
             Some(error) = OptionFuture::from(prints.then(until_reader_is_gone)) => Err(error),
             else => std::future::pending().await,
@@ -109,8 +110,18 @@ impl Halt {
     }
 }
 
-/// Waits until all records of a worker's topics are accepted or dead.
-pub async fn until_done(admin: &Admin, config: &WorkerConfig) -> Result<(), CliError> {
+/// Whether all records are accepted or dead.
+fn is_done(one: &QueuePartition) -> bool {
+    one.start_offset.and(one.log_end_offset).is_some()
+        && one.waiting + one.locked + one.retrying + one.uncopied == 0
+}
+
+/// Waits until `holds` returns `true` for each partition of a worker's topics.
+pub async fn until_all(
+    admin: &Admin,
+    config: &WorkerConfig,
+    holds: impl Fn(&QueuePartition) -> bool,
+) -> Result<(), CliError> {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let partitions = match admin.describe_queue(&config.group).await {
@@ -118,15 +129,11 @@ pub async fn until_done(admin: &Admin, config: &WorkerConfig) -> Result<(), CliE
             Err(error) if error.retriable() || error.code() == Some(ErrorCode::UnknownGroup) => continue,
             described => described.map_err(|error| request_error(error, &config.group))?.partitions,
         };
-        let is_done = |topic: &String| {
+        let holds_in = |topic: &String| {
             let mut of_topic = partitions.iter().filter(|one| one.topic == *topic).peekable();
-            of_topic.peek().is_some()
-                && of_topic.all(|one| {
-                    one.start_offset.and(one.log_end_offset).is_some()
-                        && one.waiting + one.locked + one.retrying + one.uncopied == 0
-                })
+            of_topic.peek().is_some() && of_topic.all(&holds)
         };
-        if config.topics.iter().all(is_done) {
+        if config.topics.iter().all(holds_in) {
             return Ok(());
         }
     }
