@@ -13,6 +13,7 @@ mod names;
 mod oidc;
 mod owners;
 mod paths;
+mod queues;
 mod resets;
 mod restored;
 mod roles;

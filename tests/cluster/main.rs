@@ -33,6 +33,7 @@ mod many_partitions;
 mod metrics;
 mod operator;
 mod plain_clients;
+mod queues;
 mod real_logs;
 mod replicated;
 mod restored;

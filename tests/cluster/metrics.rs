@@ -50,6 +50,13 @@ fn metrics_match_the_docs() {
         ["consume", "events", "--group", "readers", "--auto-offset-reset", "earliest", "--max-records", "3"];
     cluster.cli(&consume).run().ok();
     await_group(&cluster.bootstrap(), "readers", "the group is empty", |group| group["state"] == "empty");
+    cluster.create_topic("jobs", 1, &[]);
+    cluster.cli(&["produce", "jobs"]).input("dead\nwaiting\n").run().ok();
+    cluster
+        .cli(&["queue", "work", "workers", "jobs", "-n", "1"])
+        .args(["--", "sh", "-c", "exit 65"])
+        .run()
+        .ok();
 
     // Some metrics only exist while a transaction is open.
     cluster.create_topic("orders", 1, &[]);
@@ -63,10 +70,19 @@ fn metrics_match_the_docs() {
 
     let mut told: BTreeMap<String, Vec<Family>> = BTreeMap::new();
     // The coordinator computes the lag from time to time.
-    eventually("the lag of the group and the open transaction are exposed", || {
+    eventually("the lag of the group, the queue and the open transaction are exposed", || {
         told = scrape_all(&cluster);
         let awaited = ["thalweg_group_lag_records", "thalweg_topic_undecided_records"];
-        awaited.iter().all(|name| told.contains_key(*name)).then_some(())
+        let is = |name: &str, wanted| {
+            told.get(name)
+                .into_iter()
+                .flatten()
+                .flat_map(|family| &family.series)
+                .any(|(.., value)| *value == wanted)
+        };
+        let has_queue =
+            is("thalweg_queue_dead_records_total", 1.0) && is("thalweg_queue_backlog_records", 1.0);
+        (has_queue && awaited.iter().all(|name| told.contains_key(*name))).then_some(())
     });
     let listed = listed();
     for (name, families) in &told {

@@ -10,6 +10,7 @@
 mod kafka;
 mod load;
 mod old_clients;
+mod queues;
 mod readers;
 mod times;
 mod tls;
@@ -27,7 +28,7 @@ use times::Times;
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 14;
+const NEWEST: u64 = 15;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.
@@ -177,10 +178,12 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
         assert_eq!(level(&cluster), before, "a dry run changes nothing");
     }
     transactions::follow_the_level(&cluster, before, "at-the-old-level");
+    queues::follow_the_level(&cluster, before, TOPIC);
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
     transactions::follow_the_level(&cluster, NEWEST, "at-the-new-level");
+    queues::follow_the_level(&cluster, NEWEST, TOPIC);
     old_clients::work(&cluster, &old);
 
     for process in [Process::Coordinator(1), Process::Broker(1)] {

@@ -11,7 +11,7 @@
 //! -- --nocapture`. `THALWEG_SIM_SHOW=info` (or debug, trace) also prints the log of the services.
 //! `THALWEG_SIM_FAULTS=flipped-bit,old-copy` enables exactly these kinds of [`kinds::FaultKind`], except in
 //! the tests of planted bugs. With `THALWEG_SIM_TRANSACTIONS=1` every seed has transactions, not only every
-//! second. With `THALWEG_SIM_TIER=1` every seed has an object store.
+//! second. With `THALWEG_SIM_TIER=1` every seed has an object store, and with `THALWEG_SIM_QUEUES=1` queues.
 
 // `determinism.rs` replaces functions of the C library with Linux system calls.
 #![cfg(target_os = "linux")]
@@ -94,6 +94,7 @@ fn plan_of_set(seed: u64) -> Plan {
     let is_set = |name| env::var_os(name).is_some();
     Plan {
         transactions: plan.transactions || is_set("THALWEG_SIM_TRANSACTIONS"),
+        queues: plan.queues || is_set("THALWEG_SIM_QUEUES"),
         tier: plan.tier || is_set("THALWEG_SIM_TIER"),
         ..plan
     }
@@ -107,7 +108,11 @@ fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
         || plans.next(),
         |plan, outcome| {
             describe(&plan, &outcome);
-            if !outcome.anomalies.is_empty() || outcome.faults == 0 || outcome.acknowledged == 0 {
+            if !outcome.anomalies.is_empty()
+                || outcome.faults == 0
+                || outcome.acknowledged == 0
+                || (plan.queues && outcome.deliveries == 0)
+            {
                 broken.push(plan.seed);
             }
         },
@@ -141,7 +146,12 @@ fn a_seed_of_each_profile_shows_no_anomaly() {
 #[test]
 #[ignore = "long: needs a release build"]
 fn a_seed_can_be_replayed() {
-    let plan = |seed| Plan { faults_for: Duration::from_secs(40), trace_network: true, ..Plan::new(seed) };
+    let plan = |seed| Plan {
+        faults_for: Duration::from_secs(40),
+        trace_network: true,
+        queues: true,
+        ..Plan::new(seed)
+    };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
     assert!(once.events > 1_000, "the trace is empty: {once:?}");
     assert_eq!(once, again);
@@ -165,7 +175,10 @@ fn every_planted_bug_is_found() {
             let name = plan.planted.expect("each run has a bug");
             let bug = Bug::named(&name).expect("the bug exists");
             let (stored, next) = (planted::seed_of(bug), plan.seed % BUG_SEEDS + 1);
-            match outcome.anomalies.iter().find(|anomaly| is_loss(anomaly)) {
+            match outcome.anomalies.iter().find(|anomaly| {
+                planted::queue_anomaly(bug)
+                    .map_or_else(|| is_loss(anomaly), |kind| anomaly.starts_with(kind.name()))
+            }) {
                 Some(anomaly) if plan.seed == stored => println!("{name}: {anomaly}"),
                 Some(anomaly) => println!("{name}: store the seed {} in planted.rs: {anomaly}", plan.seed),
                 None if next != stored => waiting.borrow_mut().push((bug, next)),
@@ -178,12 +191,13 @@ fn every_planted_bug_is_found() {
 
 fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
     let (profile, kinds) = planted::shown_by(bug);
-    let transactions = planted::needs_transactions(bug);
+    let (transactions, queue_anomaly) = (planted::needs_transactions(bug), planted::queue_anomaly(bug));
     Plan {
         planted: Some(bug.name().to_owned()),
         profile,
         kinds: kinds.to_vec(),
-        groups: profile == Profile::Coordinators && !transactions,
+        groups: profile == Profile::Coordinators && !transactions && queue_anomaly.is_none(),
+        queues: queue_anomaly.is_some(),
         transactions,
         tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
@@ -242,6 +256,7 @@ fn no_seed_shows_an_anomaly() {
         total.read += outcome.read;
         total.commits += outcome.commits;
         total.transactions += outcome.transactions;
+        total.deliveries += outcome.deliveries;
         if !outcome.anomalies.is_empty() {
             broken.push(plan.seed);
             total.anomalies.extend(outcome.anomalies);
@@ -249,7 +264,7 @@ fn no_seed_shows_an_anomaly() {
     });
     println!(
         "in all: {:.2} simulated hours, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} anomalies",
+         committed, {} deliveries, {} anomalies",
         total.simulated.as_secs_f64() / 3600.0,
         total.faults,
         total.sent,
@@ -257,17 +272,19 @@ fn no_seed_shows_an_anomaly() {
         total.read,
         total.commits,
         total.transactions,
+        total.deliveries,
         total.anomalies.len()
     );
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
     assert!(total.simulated >= Duration::from_secs(7_200) && total.faults >= 600, "the set is too small");
     assert!(total.transactions > 0, "no transaction was committed");
+    assert!(total.deliveries > 0, "no queue has delivered a record");
 }
 
 fn describe(plan: &Plan, outcome: &Outcome) {
     println!(
         "seed {}: {} simulated seconds, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} anomalies",
+         committed, {} deliveries, {} anomalies",
         plan.seed,
         outcome.simulated.as_secs(),
         outcome.faults,
@@ -276,6 +293,7 @@ fn describe(plan: &Plan, outcome: &Outcome) {
         outcome.read,
         outcome.commits,
         outcome.transactions,
+        outcome.deliveries,
         outcome.anomalies.len()
     );
     for anomaly in outcome.anomalies.iter().take(20) {

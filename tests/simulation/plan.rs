@@ -73,6 +73,8 @@ pub struct Plan {
     pub groups: bool,
     /// Whether there are coordinators and transactions.
     pub transactions: bool,
+    /// Whether there are coordinators and queues.
+    pub queues: bool,
     /// Whether there are clients with Kafka's protocol.
     pub kafka: bool,
     /// Whether the topics keep their old records in an object store.
@@ -98,6 +100,7 @@ impl Plan {
             kinds: FaultKind::ALL.to_vec(),
             groups: true,
             transactions: true,
+            queues: false,
             kafka: false,
             tier: false,
             planted: None,
@@ -121,7 +124,8 @@ impl Plan {
         // The periods have no common factor with the others, so these meet every profile.
         let kafka = matches!(seed % 5, 2 | 4);
         let tier = matches!(seed % 7, 1 | 2 | 4);
-        Plan { profile, kinds, groups, transactions, kafka, tier, ..Plan::new(seed) }
+        let queues = seed % 11 < 6;
+        Plan { profile, kinds, groups, transactions, queues, kafka, tier, ..Plan::new(seed) }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -152,6 +156,7 @@ impl Plan {
             kinds,
             groups,
             transactions,
+            queues,
             kafka,
             tier,
             planted,
@@ -161,7 +166,7 @@ impl Plan {
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
+            "queues": queues, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -182,6 +187,7 @@ impl Plan {
                 .collect::<Option<_>>()?,
             groups: value["groups"].as_bool()?,
             transactions: value["transactions"].as_bool()?,
+            queues: value["queues"].as_bool()?,
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
@@ -207,6 +213,8 @@ pub struct Outcome {
     pub commits: u64,
     /// Number of transactions whose commit was acknowledged.
     pub transactions: u64,
+    /// Number of deliveries by queues.
+    pub deliveries: u64,
     /// Anomalies, one sentence each.
     pub anomalies: Vec<String>,
     /// Hash of all events.
@@ -226,13 +234,15 @@ impl Outcome {
             read,
             commits,
             transactions,
+            deliveries,
             anomalies,
             digest,
             events,
         } = self;
         json!({
             "simulated": simulated.as_millis() as u64, "faults": faults, "sent": sent, "acknowledged": acknowledged,
-            "read": read, "commits": commits, "transactions": transactions, "anomalies": anomalies, "digest": digest, "events": events,
+            "read": read, "commits": commits, "transactions": transactions, "deliveries": deliveries,
+            "anomalies": anomalies, "digest": digest, "events": events,
         })
         .to_string()
     }
@@ -249,6 +259,7 @@ impl Outcome {
             read: number("read")?,
             commits: number("commits")?,
             transactions: number("transactions")?,
+            deliveries: number("deliveries")?,
             anomalies: value["anomalies"]
                 .as_array()?
                 .iter()

@@ -1,5 +1,6 @@
 //! Planted bugs, which prove that the checker finds them.
 
+use crate::checker::Kind;
 use crate::kinds::FaultKind;
 use crate::plan::Profile;
 use thalweg_core::planted::Bug;
@@ -39,7 +40,12 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::SweepAfterRestore => {
             (Profile::Restores, &[FaultKind::LostControllers, FaultKind::OldControllers])
         }
-        Bug::MarkerBeforeDecision | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
+        Bug::QueueForgetsExpired
+        | Bug::QueueSettlesInMemory
+        | Bug::QueueForgetsLocks
+        | Bug::QueueRetryFreesKey
+        | Bug::MarkerBeforeDecision
+        | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
         Bug::WriteWithoutJoining
         | Bug::WriteAfterEnd
         | Bug::OffsetsBeforeCommit
@@ -80,4 +86,15 @@ pub fn needs_transactions(bug: Bug) -> bool {
             | Bug::LostMarkerStays
             | Bug::NextMarkerDecides
     )
+}
+
+/// Returns the anomaly that a bug of queues must cause.
+pub fn queue_anomaly(bug: Bug) -> Option<Kind> {
+    match bug {
+        Bug::QueueForgetsExpired => Some(Kind::Undelivered),
+        Bug::QueueSettlesInMemory => Some(Kind::DeliveredAfterAcceptance),
+        Bug::QueueForgetsLocks => Some(Kind::LockedTwice),
+        Bug::QueueRetryFreesKey => Some(Kind::OutOfKeyOrder),
+        _ => None,
+    }
 }

@@ -138,7 +138,11 @@ fn drive(plan: &Plan) -> Outcome {
     }
     let history = run_state.history.borrow();
     let transactions = run_state.transactions.borrow();
-    trace::add(&format!("{history:?}{:?}{transactions:?}", run_state.lives.borrow()));
+    trace::add(&format!(
+        "{history:?}{:?}{transactions:?}{:?}",
+        run_state.lives.borrow(),
+        run_state.queues.borrow()
+    ));
     let (digest, events) = trace::digest();
     let acknowledged = |send: &&crate::checker::Send| matches!(send.outcome, SendOutcome::Ok { .. });
     let durable =
@@ -151,6 +155,7 @@ fn drive(plan: &Plan) -> Outcome {
         read: history.polls.iter().map(|poll| poll.records.len() as u64).sum(),
         commits: history.groups.commits.iter().filter(|commit| commit.acked.is_some()).count() as u64,
         transactions: transactions.commits() as u64,
+        deliveries: run_state.queues.borrow().deliveries.len() as u64,
         anomalies,
         digest,
         events,

@@ -1,6 +1,6 @@
 //! State that all parts of a run share: the current phase, and the recorded history.
 
-use crate::checker::{Group, History, Lives, Partition, Process, Transactions, Value};
+use crate::checker::{Group, History, Lives, Partition, Process, Queues, Transactions, Value};
 use crate::dice::Dice;
 use crate::{checker, determinism};
 use std::cell::{Cell, RefCell};
@@ -119,6 +119,8 @@ pub struct RunState {
     pub lives: RefCell<Lives>,
     /// The events of the topics with transactions.
     pub transactions: RefCell<Transactions>,
+    /// The events of queues.
+    pub queues: RefCell<Queues>,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
@@ -149,6 +151,7 @@ impl RunState {
             history: RefCell::default(),
             lives: RefCell::default(),
             transactions: RefCell::default(),
+            queues: RefCell::default(),
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),
@@ -222,6 +225,7 @@ impl RunState {
         let mut found = checker::check(&self.history.borrow());
         found.extend(self.lives.borrow().check(reading_on));
         found.extend(self.transactions.borrow().check());
+        found.extend(self.queues.borrow().check());
         found.extend(self.rights.borrow().iter().cloned());
         found
     }

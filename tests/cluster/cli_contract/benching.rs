@@ -86,6 +86,8 @@ fn every_group_benchmark_prints_json() {
     assert!(figure(&commits, "commits_per_second") > 0.0 && figure(&commits, "p99_us") > 0.0, "{commits}");
     let subscribed = bench(&["subscribe", "--records", "3000", "--record-size", "100"]);
     assert_eq!(figure(&subscribed, "records"), 3000.0, "{subscribed}");
+    let worked = bench(&["queue", "--records", "400", "--record-size", "100"]);
+    assert_eq!((&worked["records"], &worked["end_to_end_samples"]), (&400.into(), &2.into()));
     let consumed = bench(&["consumer", "--records", "3000", "--record-size", "100"]);
     assert!(
         figure(&consumed, "records") >= 3000.0 && figure(&consumed, "ratio_to_fetch") > 0.0,

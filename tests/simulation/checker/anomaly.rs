@@ -40,8 +40,16 @@ pub enum Kind {
     CommitWentBack,
     /// A group's offset is after a record that no member has received.
     GroupSkip,
-    /// No member of a group has received this record.
+    /// No member of a group has received this record, or a queue has dropped it.
     Undelivered,
+    /// A queue has delivered a record whose acceptance it had answered.
+    DeliveredAfterAcceptance,
+    /// Two workers of a queue had a lock on a record at the same time.
+    LockedTwice,
+    /// The count of a record's deliveries has not grown.
+    LostCount,
+    /// A queue with order by key has delivered a record together with another of its key, or after a later one.
+    OutOfKeyOrder,
     /// Some time after the faults have ended, readers with `read_committed` still cannot pass a transaction.
     HangingTransaction,
     /// Some records or offsets of a transaction count, and others do not.
@@ -79,6 +87,10 @@ impl Kind {
             Kind::CommitWentBack => "commit-went-back",
             Kind::GroupSkip => "group-skip",
             Kind::Undelivered => "undelivered",
+            Kind::DeliveredAfterAcceptance => "delivered-after-acceptance",
+            Kind::LockedTwice => "locked-twice",
+            Kind::LostCount => "lost-count",
+            Kind::OutOfKeyOrder => "out-of-key-order",
             Kind::HangingTransaction => "hanging-transaction",
             Kind::TornTransaction => "torn-transaction",
             Kind::CopiedTwice => "copied-twice",

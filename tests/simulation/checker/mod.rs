@@ -13,6 +13,7 @@ mod group_tests;
 mod groups;
 mod history;
 mod lives;
+mod queues;
 mod side;
 #[cfg(test)]
 mod tests;
@@ -26,5 +27,6 @@ pub use check_groups::behind;
 pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};
+pub use queues::{Delivered, Queued, Queues};
 pub use side::SideReading;
 pub use transactions::{TransactionId, Transactions, WriteId};

@@ -95,7 +95,7 @@ impl Cluster {
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Broker);
         }
-        for id in 1..=if plan.groups || plan.transactions { COORDINATORS } else { 0 } {
+        for id in 1..=if plan.groups || plan.transactions || plan.queues { COORDINATORS } else { 0 } {
             let name = format!("coordinator-{id}");
             let node = CoordinatorNode::new(id, name.clone(), endpoints.clone());
             sim.host(name.as_str(), move || node.clone().run());
@@ -118,6 +118,7 @@ impl Cluster {
                 brokers: brokers.values().cloned().collect(),
                 groups: plan.groups,
                 transactions: plan.transactions,
+                queues: plan.queues,
                 recreated_topic: plan.recreates_topics(),
                 kafka: plan
                     .kafka
@@ -280,6 +281,7 @@ struct Work {
     brokers: Vec<BrokerNode>,
     groups: bool,
     transactions: bool,
+    queues: bool,
     /// Whether a topic is deleted and created again.
     recreated_topic: bool,
     /// Whether controllers are lost or restored.
@@ -297,14 +299,19 @@ impl Work {
             brokers,
             groups,
             transactions,
+            queues,
             recreated_topic,
             restores,
             kafka,
             index,
         } = self;
         let (first, nodes, brokers) = (index == 1, brokers.clone(), brokers.len());
+        let extras = workload::queue::Extras { transactions, recreated_topic };
         if first {
             workload::create_topics(&run_state, &bootstrap, brokers, transactions).await;
+            if queues {
+                workload::queue::create(&run_state, &bootstrap, extras).await;
+            }
             run_state.enter(Phase::Faults);
         }
         let producing = tokio::task::spawn_local(workload::produce(Rc::clone(&run_state), bootstrap.clone()));
@@ -313,6 +320,9 @@ impl Work {
         let asking = tokio::task::spawn_local(workload::ask_ends(Rc::clone(&run_state), bootstrap.clone()));
         if groups {
             workload::consume(&run_state, &bootstrap, index);
+        }
+        if queues {
+            workload::queue::start(&run_state, &bootstrap, kafka.as_deref(), extras, index);
         }
         let mut others = Vec::new();
         if first {
@@ -380,6 +390,9 @@ impl Work {
             run_state.enter(Phase::Settle);
             if groups {
                 workload::settle(&run_state, &bootstrap).await;
+            }
+            if queues {
+                workload::queue::settle(&run_state, &bootstrap, extras).await;
             }
             run_state.enter(Phase::Done);
         }

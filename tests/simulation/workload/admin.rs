@@ -1,6 +1,7 @@
 //! Creates the topics of a run, and restores them.
 
 use super::connect;
+use super::queue::COMPACTED;
 use crate::run_state::{PASSING, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -58,8 +59,15 @@ pub(super) async fn create(
         // Short-lived segments, so that segments roll and are synced during the run.
         ("segment.ms".to_owned(), "20000".to_owned()),
     ]);
+    if name == COMPACTED.name {
+        let settings = [
+            ("cleanup.policy", "compact,delete"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("segment.ms", "3000"),
+        ];
+        configs.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
     // A restore can bring this one back after its objects were deleted.
-    if run_state.uses_store.get() && name != PASSING.name {
+    } else if run_state.uses_store.get() && name != PASSING.name {
         let settings = [
             ("remote.storage.enable", "true"),
             ("remote.max.lag.ms", "6000"),

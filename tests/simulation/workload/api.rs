@@ -11,9 +11,11 @@ use std::time::Duration;
 use thalweg_client::proto;
 use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
+use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -59,6 +61,16 @@ impl Api {
     /// Returns the consumer service of the current broker.
     pub fn consumer(&self) -> ConsumerServiceClient<KnownChannel> {
         ConsumerServiceClient::new(self.channel())
+    }
+
+    /// Returns the queue service of the current broker.
+    pub fn queues(&self) -> QueueServiceClient<KnownChannel> {
+        QueueServiceClient::new(self.channel())
+    }
+
+    /// Returns the admin service of the current broker.
+    pub fn admin(&self) -> AdminServiceClient<KnownChannel> {
+        AdminServiceClient::new(self.channel())
     }
 
     /// Returns the transaction service of the current broker.

@@ -7,6 +7,7 @@ mod group;
 pub mod http;
 pub mod kafka;
 mod produce;
+pub mod queue;
 pub mod read;
 pub mod recreated_topic;
 pub mod replaced;

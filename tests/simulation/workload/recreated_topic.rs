@@ -18,7 +18,8 @@ use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-const NAME: &str = "anew";
+/// The name of the topic.
+pub const NAME: &str = "anew";
 const PARTITIONS: i32 = 2;
 /// How long the topic exists each time.
 const LIFE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
