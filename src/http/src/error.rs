@@ -128,7 +128,9 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
             "list the topics with GET /topics, or create this one with PUT /topics/NAME"
         }
         (ErrorCode::UnknownPartition, _) => "GET /topics tells the number of partitions; the first one is 0",
-        (ErrorCode::UnknownGroup, _) => "list the groups with GET /groups",
+        (ErrorCode::UnknownGroup, _) => {
+            "list the groups with GET /groups, and the queues with: thalweg queue list"
+        }
         (ErrorCode::LockLost, _) => {
             "go on with the next record; renew the lock of a long job with outcome=renew"
         }

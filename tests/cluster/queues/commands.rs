@@ -131,6 +131,8 @@ fn settings_are_checked() {
         .run()
         .refused(&["cannot run /no/such/program"]);
     assert_eq!(json_of(dev.cli(&["queue", "work", "q", "t", "-n", "1"]))["delivery_count"], 1);
+    dev.cli(&["queue", "dead", "q", "--topic", "missing"]).run().refused(&["missing"]);
+    dev.cli(&["queue", "retry", "q", "--topic", "t:7"]).run().refused(&["no partition 7"]);
     for (flag, value, words) in [
         ("--lock", "10ms", "from 1000"),
         ("--deliveries", "0", "from 1 to 100"),

@@ -104,6 +104,10 @@ fn a_dead_letter_waits_for_its_topic() {
     let mut dev = start("a\nb\n");
     lose_the_dead_letter_topic(&dev);
     assert_eq!(dev.cli(&["queue", "work", "q", "t", "-n", "1"]).run().ok().text(), "b\n");
+    dev.cli(&["queue", "reset", "q", "--to-latest", "--execute"])
+        .run()
+        .refused(&["wait for their copy", "thalweg queue describe q"]);
+    dev.cli(&["queue", "delete", "q"]).run().refused(&["wait for their copy"]);
     dev.kill();
     dev.restart();
     dev.cli(&["topic", "create", "failed", "--config", "cleanup.policy=compact"]).run().ok();

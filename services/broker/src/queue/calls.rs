@@ -115,6 +115,7 @@ pub async fn list_dead(
     request: v1::ListDeadRecordsRequest,
 ) -> Result<(v1::ListDeadRecordsResponse, Charge), ApiError> {
     check::number(request.page_size, 1, 1..=MAX_RECORDS, "page_size")?;
+    check::selection(queues, &request.topic, None)?;
     let group = request.group_id.clone();
     let (reply, charge) = ask(queues, caller, &group, Step::ListDead(request)).await?;
     Ok((reply.dead.ok_or_else(unexpected_reply)?, charge))
@@ -134,9 +135,7 @@ pub async fn retry_dead(
             "an offset needs its partition, and a partition its topic",
         ));
     }
-    if !request.topic.is_empty() && queues.groups.engine.metadata.image().topic(&request.topic).is_none() {
-        return Err(unknown_topic(&request.topic));
-    }
+    check::selection(queues, &request.topic, request.partition)?;
     let group = request.group_id.clone();
     Ok(v1::RetryDeadRecordsResponse {
         records: ask(queues, caller, &group, Step::RetryDead(request)).await?.0.retried,

@@ -26,6 +26,18 @@ pub fn missing(queues: &Queues, names: &[String]) -> Vec<String> {
     names.iter().filter(|name| image.topic(name).is_none()).cloned().collect()
 }
 
+/// Checks that a topic and its partition exist, as far as they are named.
+pub fn selection(queues: &Queues, topic: &str, partition: Option<i32>) -> Result<(), ApiError> {
+    match (queues.groups.engine.metadata.partition_count(topic), partition) {
+        _ if topic.is_empty() => Ok(()),
+        (None, _) => Err(unknown_topic(topic)),
+        (Some(count), Some(index)) if !(0..count.cast_signed()).contains(&index) => {
+            Err(ApiError::new(ErrorCode::UnknownPartition, format!("topic {topic} has no partition {index}")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Checks a number. Returns the default if it is absent.
 pub fn number(
     value: Option<u32>,
@@ -34,7 +46,7 @@ pub fn number(
     field: &str,
 ) -> Result<u32, ApiError> {
     let wrong =
-        || ApiError::invalid(field, format!("it must be from {} to {}", allowed.start(), allowed.end()));
+        || ApiError::invalid(field, format!("{field} must be from {} to {}", allowed.start(), allowed.end()));
     Some(value.unwrap_or(default)).filter(|value| allowed.contains(value)).ok_or_else(wrong)
 }
 
@@ -47,7 +59,11 @@ fn duration(ms: Option<u32>, allowed: RangeInclusive<Duration>, field: &str) -> 
     match ms.filter(|ms| !allowed.contains(&Duration::from_millis((*ms).into()))) {
         Some(_) => Err(ApiError::invalid(
             field,
-            format!("it must be from {} to {} ms", allowed.start().as_millis(), allowed.end().as_millis()),
+            format!(
+                "{field} must be from {} to {} ms",
+                allowed.start().as_millis(),
+                allowed.end().as_millis()
+            ),
         )),
         None => Ok(()),
     }

@@ -61,7 +61,7 @@ The first Ctrl-C lets the running commands finish.")]
   thalweg queue reset mailers --to-latest --execute     drop all records that wait
   thalweg queue reset mailers --by-duration 2h --execute   deliver the records of the last two hours again
 
-The queue must have no workers: stop them first.")]
+The queue must have no workers: stop them first. It also forgets its list of dead records.")]
     Reset(ResetArgs),
     /// Delete queues. Their topics stay
     Delete {

@@ -76,7 +76,7 @@ async fn delete(global: &Global, admin: &Admin, queues: &[String]) -> Result<(),
 }
 
 /// Converts an error, and adds a hint.
-fn request_error(error: ClientError, queue: &str) -> CliError {
+pub(super) fn request_error(error: ClientError, queue: &str) -> CliError {
     let hint = match error.code() {
         Some(ErrorCode::UnknownGroup) => "list the queues: thalweg queue list".to_owned(),
         Some(ErrorCode::GroupNotEmpty) => {

@@ -264,13 +264,23 @@ impl Shard {
     }
 }
 
+/// Checks that a queue may forget its state.
 fn check_empty(entry: &Entry, now: Now) -> Result<(), Refusal> {
+    let queue = &entry.queue;
+    let uncopied =
+        queue.served().into_iter().filter_map(|(_, at)| queue.summary(at)).any(|one| one.counts.uncopied > 0);
+    if let Some(topic) = queue.settings().dead_letter_topic.as_ref().filter(|_| uncopied) {
+        let message = format!(
+            "dead records wait for their copy to {topic}; repair that topic, or unset it to drop them"
+        );
+        return Err(Refusal::field(ErrorCode::GroupNotEmpty, "group_id", message));
+    }
     match entry.workers.count(now.mono).max(entry.idle_workers()) {
         0 => Ok(()),
         count => Err(Refusal::field(
             ErrorCode::GroupNotEmpty,
             "group_id",
-            format!("the queue has {count} workers; stop them first"),
+            format!("the queue has workers ({count}); stop them first"),
         )),
     }
 }

@@ -26,8 +26,10 @@ pub async fn reset(
         dry_run: !execute,
         kind: kind.into(),
     };
-    let results =
-        admin.reset_offsets(request).await.map_err(|error| request_error(error, Some(&args.group)))?;
+    let results = admin.reset_offsets(request).await.map_err(|error| match kind {
+        proto::GroupKind::Queue => crate::commands::queue::request_error(error, &args.group),
+        _ => request_error(error, Some(&args.group)),
+    })?;
     results.iter().for_each(note_open_transaction);
     match global.output {
         OutputFormat::Text => {

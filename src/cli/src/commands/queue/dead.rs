@@ -84,7 +84,7 @@ pub async fn retry(global: &Global, client: &Client, args: RetryArgs) -> Result<
         deliver_again(&client.admin(), &args).await?
     };
     match global.output {
-        OutputFormat::Text => print_line(&format!("sent {records} dead records back")),
+        OutputFormat::Text => print_line(&format!("dead records sent back: {records}")),
         OutputFormat::Json => print_json(&json!({"queue": args.queue, "records": records})),
     }
 }
@@ -118,7 +118,10 @@ async fn write_back(client: &Client, queue: &str) -> Result<i64, CliError> {
     let topic =
         described.settings.into_iter().find(|one| one.name == DEAD_LETTER_TOPIC && !one.value.is_empty());
     let topic = topic
-        .ok_or_else(|| CliError::failed(format_args!("the queue {queue} has no dead-letter topic")))?
+        .ok_or_else(|| {
+            CliError::failed(format_args!("the queue {queue} has no dead-letter topic"))
+                .with_hint("leave out --from-dead-letter-topic")
+        })?
         .value;
     let producer = Arc::new(
         client.producer(ProducerConfig::default()).await.map_err(|error| request_error(error, queue))?,

@@ -63,7 +63,7 @@ pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), 
         return print_json(&with_counts(described, &sum));
     }
     let mut lines = vec![format!(
-        "queue {name}: {} workers, coordinator {}, {} records have died",
+        "queue {name}: workers {}, coordinator {}, dead records so far {}",
         queue.workers.len(),
         queue.coordinator_id,
         sum.dead_total
@@ -83,10 +83,9 @@ pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), 
             (!one.problem.is_empty()).then(|| format!("{}-{}: {}", one.topic, one.partition, one.problem)),
         );
     }
-    lines.extend(
-        (sum.uncopied > 0)
-            .then(|| format!("{} dead records wait for their copy to the dead-letter topic", sum.uncopied)),
-    );
+    lines.extend((sum.uncopied > 0).then(|| {
+        format!("dead records that wait for their copy to the dead-letter topic: {}", sum.uncopied)
+    }));
     if !queue.workers.is_empty() {
         let workers = queue.workers.iter().map(|one| {
             vec![one.worker_id.clone(), one.client_id.clone(), one.host.clone(), one.locked.to_string()]

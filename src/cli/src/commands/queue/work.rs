@@ -122,6 +122,7 @@ pub async fn until_all(
     config: &WorkerConfig,
     holds: impl Fn(&QueuePartition) -> bool,
 ) -> Result<(), CliError> {
+    let mut last_problem = String::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let partitions = match admin.describe_queue(&config.group).await {
@@ -129,6 +130,11 @@ pub async fn until_all(
             Err(error) if error.retriable() || error.code() == Some(ErrorCode::UnknownGroup) => continue,
             described => described.map_err(|error| request_error(error, &config.group))?.partitions,
         };
+        let problem = QueuePartition::sum(&partitions).problem;
+        if !problem.is_empty() && problem != last_problem {
+            eprintln!("warning: {problem}");
+        }
+        last_problem = problem;
         let holds_in = |topic: &String| {
             let mut of_topic = partitions.iter().filter(|one| one.topic == *topic).peekable();
             of_topic.peek().is_some() && of_topic.all(&holds)
