@@ -81,8 +81,8 @@ def share_members(peer: Peer) -> None:
     first.beat()
     for label, fields in labelled(
         {
-            "an unknown member": {"member_id": second.id},
             "an unknown member leaves": {"member_id": second.id, "member_epoch": -1},
+            "an unknown member": {"member_id": second.id},
             "an unknown group": {"group_id": "share-unknown"},
             "leave an unknown group": {"group_id": "share-unknown", "member_epoch": -1},
             "no group id": {"group_id": ""},
