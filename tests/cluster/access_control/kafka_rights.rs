@@ -238,6 +238,46 @@ async fn check_transactions(caller: &mut Caller, id: i64, epoch: i16) {
     caller.check(&[WRITE], |name| kafka::init_request(name, 60_000)).await;
 }
 
+async fn check_share_groups(caller: &mut Caller) {
+    let join = |name: &str| {
+        message!(ShareGroupHeartbeatRequest {
+            group_id: name.into(),
+            member_id: "m".into(),
+            subscribed_topic_names: Some(names(name))
+        })
+    };
+    caller.check(&["read group", "read topic"], join).await;
+    caller
+        .check(&["describe group"], |name| message!(ShareGroupDescribeRequest { group_ids: names(name) }))
+        .await;
+    caller
+        .check(&["read group"], |name| {
+            message!(ShareFetchRequest { group_id: Some(name.into()), member_id: Some("m".into()) })
+        })
+        .await;
+    caller
+        .check(&["read group"], |name| {
+            message!(ShareAcknowledgeRequest { group_id: Some(name.into()), member_id: Some("m".into()) })
+        })
+        .await;
+    caller
+        .check(
+            &["describe group"],
+            |name| with_one!(DescribeShareGroupOffsetsRequest.groups, group_id: name.into()),
+        )
+        .await;
+    let alter = |name: &str| {
+        let mut request =
+            with_one!(AlterShareGroupOffsetsRequest.topics, topic_name: name.into(), partitions: one());
+        request.group_id = name.into();
+        request
+    };
+    caller.check(&["read group", "read topic"], alter).await;
+    caller
+        .check(&["delete group"], |name| message!(DeleteShareGroupOffsetsRequest { group_id: name.into() }))
+        .await;
+}
+
 async fn check_cluster(caller: &mut Caller) {
     caller.check(&[], |_| crate::kafka::software()).await;
     caller.check(&[], |_| DescribeClusterRequest::default()).await;
@@ -299,6 +339,7 @@ async fn every_api_needs_its_rights_and_hides_what_exists() {
     check_topics(&mut caller).await;
     check_groups(&mut caller).await;
     check_transactions(&mut caller, producer.producer_id, producer.producer_epoch).await;
+    check_share_groups(&mut caller).await;
     check_cluster(&mut caller).await;
     caller
         .check(&["delete topic"], |name| with_one!(DeleteTopicsRequest.topics, name: Some(name.into())))

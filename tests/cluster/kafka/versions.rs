@@ -91,6 +91,15 @@ async fn every_announced_version_of_every_api_is_answered() {
             subscribed_topic_names: Some(vec!["t".into()]),
         });
         ConsumerGroupDescribeRequest: |_| message!(ConsumerGroupDescribeRequest { group_ids: [groups(), vec!["new-protocol".into()]].concat() });
+        ShareGroupHeartbeatRequest: |_| message!(ShareGroupHeartbeatRequest { group_id: "q".into(), member_id: "m".into(), subscribed_topic_names: Some(names()) });
+        ShareGroupDescribeRequest: |_| message!(ShareGroupDescribeRequest { group_ids: [groups(), vec!["q".into()]].concat() });
+        ShareFetchRequest: |_| message!(ShareFetchRequest { group_id: Some("q".into()), member_id: Some("m".into()), topics: vec![Default::default()] });
+        ShareAcknowledgeRequest: |version| message!(ShareAcknowledgeRequest { group_id: Some("q".into()), member_id: Some("m".into()), share_session_epoch: version.into() });
+        DescribeShareGroupOffsetsRequest: |_| message!(DescribeShareGroupOffsetsRequest {
+            groups: vec![message!(describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup { group_id: "q".into(), topics: None })],
+        });
+        AlterShareGroupOffsetsRequest: |_| message!(AlterShareGroupOffsetsRequest { group_id: "q".into(), topics: vec![Default::default()] });
+        DeleteShareGroupOffsetsRequest: |_| message!(DeleteShareGroupOffsetsRequest { group_id: "q".into(), topics: vec![Default::default()] });
         OffsetDeleteRequest: |_| message!(OffsetDeleteRequest { group_id: "g".into() });
         DeleteGroupsRequest: |_| message!(DeleteGroupsRequest { groups_names: groups() });
         IncrementalAlterConfigsRequest: |_| message!(IncrementalAlterConfigsRequest { resources: vec![Default::default()] });

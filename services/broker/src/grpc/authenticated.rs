@@ -175,6 +175,6 @@ mod tests {
             assert_eq!(found.is_stream(), method.server_streaming(), "{}", method.name());
             streams += usize::from(found.is_stream());
         }
-        assert_eq!(streams, 5);
+        assert_eq!(streams, 6);
     }
 }
