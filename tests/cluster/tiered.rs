@@ -24,6 +24,9 @@ fn setup(store: &Store, brokers: i32) -> Setup {
         brokers,
         coordinators: 1,
         controller_flags: vec![
+            // It could undo the moves of a test.
+            "--auto-balance",
+            "false",
             "--offsets-topic-partitions",
             "2",
             "--transactions-topic-partitions",
