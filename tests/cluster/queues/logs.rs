@@ -1,7 +1,7 @@
 //! Queues on logs with transactions, deleted records, an object store, and new partitions.
 
 use super::{Queue, await_counts, start};
-use crate::harness::{Api, Dev, Store, Transactional, eventually};
+use crate::harness::{Api, Dev, Store, Transactional, eventually, within};
 use crate::tiered;
 use thalweg_core::queue::settings::{FIRST_PAUSE, START};
 use thalweg_proto::v1::{OffsetSpec, Outcome};
@@ -15,10 +15,16 @@ async fn only_committed_records_are_delivered_and_counted() {
     queue.expect_nothing().await;
     producer.commit().await.unwrap();
     queue.accept(&queue.expect(&["committed"]).await).await;
-    producer.write("t", 0, &["aborted"]).await.unwrap();
-    producer.abort().await.unwrap();
-    // No record follows the marker.
-    assert_eq!(dev.cli(&["queue", "work", "q", "t", "--until-end"]).run().ok().text(), "");
+    // No record follows the markers. If each took a whole long poll of the queue, the harness would give up.
+    let aborting = async {
+        for _ in 0..3 {
+            producer.write("t", 0, &["aborted"]).await.unwrap();
+            producer.abort().await.unwrap();
+            assert_eq!(dev.cli(&["queue", "work", "q", "t", "--until-end"]).run().ok().text(), "");
+        }
+        queue.expect_nothing().await;
+    };
+    within("passing the markers", aborting).await;
     await_counts(&dev, [0; 4]);
 }
 

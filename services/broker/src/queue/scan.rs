@@ -42,7 +42,9 @@ pub async fn scan(
     let mut wanted = fetch_request(forwarder, &at, from, bytes as usize, request.max_wait_ms);
     (wanted.isolation_level, wanted.routing) = (isolation as i32, v1::Routing::LeaderOnly as i32);
     wanted.partitions[0].last_leader_epoch = request.last_leader_epoch;
-    let (mut fetched, _charge) = match read::fetch::fetch(&forwarder.local, wanted, deadline).await {
+    // Until the queue has passed a marker, it counts as a record that waits.
+    let fetching = read::fetch::fetch_with(&forwarder.local, wanted, deadline, true);
+    let (mut fetched, _charge) = match fetching.await {
         Err(ApiError {
             detail: Some(Detail::OffsetRange { requested, log_start, high_watermark, parted_at }),
             ..

@@ -31,6 +31,16 @@ pub async fn fetch(
     request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
+    fetch_with(local, request, deadline, false).await
+}
+
+/// Like [`fetch`]. With `ends_at_any_offset`, markers and aborted records end the wait too.
+pub async fn fetch_with(
+    local: &Arc<Local>,
+    request: v1::FetchRequest,
+    deadline: Option<Instant>,
+    ends_at_any_offset: bool,
+) -> Result<(v1::FetchResponse, Charge), ApiError> {
     let options = FetchOptions::of(local, &request)?;
     let mut partitions = Vec::new();
     // The error of a single partition is the error of the call.
@@ -58,7 +68,15 @@ pub async fn fetch(
     let until = Instant::now() + if partitions.is_empty() { options.max_wait } else { Duration::ZERO };
     let limit =
         |one: &&v1::FetchPartition| one.max_bytes.map_or(options.partition_bytes, |bytes| bytes as usize);
-    let terms = Terms { min_bytes, max_bytes, until, deadline, patience: DISK_PATIENCE, fills: true };
+    let terms = Terms {
+        min_bytes,
+        max_bytes,
+        until,
+        deadline,
+        patience: DISK_PATIENCE,
+        fills: true,
+        ends_at_any_offset,
+    };
     let Polled { partitions: mut found, held, is_out_of_memory } = long_poll(&mut reader, terms, limit).await;
     if is_out_of_memory && held.bytes() == 0 {
         held.budget().refuse();

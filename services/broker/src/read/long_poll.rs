@@ -31,6 +31,8 @@ pub struct Terms {
     /// Whether to fill the answer from the next segments, and to wait for `min_bytes` although a partition has
     /// reached its limit. Kafka does neither.
     pub fills: bool,
+    /// Whether the wait also ends when a partition has only markers or aborted records.
+    pub ends_at_any_offset: bool,
 }
 
 /// What was read from one partition.
@@ -79,7 +81,11 @@ pub async fn long_poll<T>(reader: &mut Reader<T>, terms: Terms, max_bytes: impl 
         if patience.is_none() && reader.begin_next(|key, value| answer.limits(key, max_bytes(value))) {
             continue;
         }
-        let is_over = answer.is_enough() || Instant::now() >= terms.until;
+        let has_advanced =
+            |found: &Found<Refusal>| found.result.as_ref().is_ok_and(|read| read.next_offset != found.from);
+        let is_over = answer.is_enough()
+            || (terms.ends_at_any_offset && answer.partitions.iter().any(has_advanced))
+            || Instant::now() >= terms.until;
         // An answer is not empty only because the disk is slow.
         let needs_disk = reader.is_reading() && answer.held.bytes() == 0 && !answer.has_error;
         if is_over && patience.is_none() && !needs_disk {

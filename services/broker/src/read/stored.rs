@@ -83,7 +83,15 @@ impl Fetcher {
         let patience =
             if request.session == SessionStep::Continue { SESSION_PATIENCE } else { DISK_PATIENCE };
         let min_bytes = request.min_bytes;
-        let terms = Terms { min_bytes, max_bytes, until, deadline: None, patience, fills: false };
+        let terms = Terms {
+            min_bytes,
+            max_bytes,
+            until,
+            deadline: None,
+            patience,
+            fills: false,
+            ends_at_any_offset: false,
+        };
         let redirect = |rack: &str, at: &Position| {
             let (topic, index) = (at.partition.topic_id(), at.partition.topic_partition().partition);
             let follower = follower_for(local, rack, at).filter(|_| !redirected.contains(topic, index))?;
