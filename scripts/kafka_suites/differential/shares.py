@@ -95,6 +95,8 @@ def share_members(peer: Peer) -> None:
         }
     ):
         peer.ask(label, "ShareGroupHeartbeat", **first.heartbeat(**fields))
+    # A coordinator that has just started has taken the unknown member.
+    second.leave()
     first.leave()
     queue.describe("empty")
     for groups in (["share-unknown"], [""], []):
