@@ -10,7 +10,9 @@ use crate::produce::topic_settings;
 use crate::read::decode::weight;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use thalweg_core::batch::HEADER_LEN;
+use thalweg_core::Timestamp;
+use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp};
+use thalweg_core::compression::Compression;
 use thalweg_core::queue::DEAD_LETTER_HEADER;
 use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::{
@@ -26,6 +28,11 @@ const MAX_LETTERS: i64 = 5_000;
 const MAX_BYTES: usize = 1 << 20;
 /// A batch needs at most this many bytes more for a record than [`weight`] counts.
 const RECORD_SLACK: usize = 12;
+/// The number of headers that tell where a letter comes from.
+const ORIGIN_HEADERS: usize = 6;
+
+/// The names and values of these headers.
+type Origin = [(&'static str, String); ORIGIN_HEADERS];
 
 /// Serves CopyDeadLetters.
 pub async fn copy(
@@ -67,7 +74,7 @@ pub async fn copy(
     let (mut letters, mut bytes, mut next_offset) = (Vec::new(), 0, 0);
     for (offset, record) in records {
         let dead = &request.ranges[request.ranges.partition_point(|dead| dead.last_offset < offset)];
-        let origin = [
+        let origin: Origin = [
             ("topic", found.at.topic.clone()),
             ("partition", found.at.partition.to_string()),
             ("offset", offset.to_string()),
@@ -75,21 +82,33 @@ pub async fn copy(
             ("group", request.group_id.clone()),
             ("deliveries", dead.delivery_count.to_string()),
         ];
-        let letter = letter(record, &origin, room);
-        bytes += weight(&letter) + RECORD_SLACK;
+        let letter = letter(record, &origin);
+        bytes += size(&letter);
         if bytes > MAX_BYTES.min(room) && !letters.is_empty() {
             break;
         }
         letters.push(letter);
         next_offset = offset + 1;
     }
-    if letters.is_empty() {
+    let Some(bytes_of_first) = letters.first().map(size) else {
         return Err(found.error.unwrap_or_else(|| ApiError::invalid("ranges", "name at least one record")));
-    }
+    };
+    // A letter that is too large is the only one.
+    let payload = match letters.pop_if(|_| bytes_of_first > room) {
+        None => Payload::Records(v1::RecordSet { records: letters }),
+        Some(large) => {
+            let may_inflate = bytes_of_first + HEADER_LEN <= forwarder.config.limits.max_inflated_bytes;
+            let batch = may_inflate.then(|| compressed(&large, forwarder.engine.clock.now()));
+            match batch.filter(|batch| batch.len() <= settings.max_message_bytes) {
+                Some(batch) => Payload::RecordBatch(batch),
+                None => Payload::Records(v1::RecordSet { records: vec![shortened(large, room)] }),
+            }
+        }
+    };
     let write = v1::ProduceRequest {
         topic: topic.clone(),
         partition: Some(found.at.partition.rem_euclid(count.max(1).cast_signed())),
-        payload: Some(Payload::Records(v1::RecordSet { records: letters })),
+        payload: Some(payload),
         acks: v1::Acks::All as i32,
         ..Default::default()
     };
@@ -100,32 +119,49 @@ pub async fn copy(
     }
 }
 
-/// The dead letter for a record, or for one that was deleted. If it has more than `room` bytes, parts are left out in the
-/// way of the client libraries.
-fn letter(record: Option<v1::Record>, origin: &[(&str, String)], room: usize) -> v1::Record {
-    let header = |name: &str, value: &str| {
-        v1::Header::new(
-            format!("{DEAD_LETTER_HEADER}{name}").as_bytes(),
-            Some(Bytes::copy_from_slice(value.as_bytes())),
-        )
-    };
-    let origin = || origin.iter().map(|(name, value)| header(name, value));
-    let fits = |letter: &v1::Record| weight(letter) + RECORD_SLACK <= room;
-    if let Some(v1::Record { key, value, mut headers, .. }) = record {
-        headers.extend(origin());
-        let mut letter = v1::Record { key, value, headers, ..Default::default() };
-        if fits(&letter) {
-            return letter;
-        }
-        letter.value = Some(Bytes::new());
-        letter.headers.push(header("omitted", "value"));
-        if fits(&letter) {
-            return letter;
-        }
+/// The most bytes that a letter needs in a batch without compression.
+fn size(letter: &v1::Record) -> usize {
+    weight(letter) + RECORD_SLACK
+}
+
+fn header(name: &str, value: &str) -> v1::Header {
+    v1::Header::new(
+        format!("{DEAD_LETTER_HEADER}{name}").as_bytes(),
+        Some(Bytes::copy_from_slice(value.as_bytes())),
+    )
+}
+
+/// The dead letter for a record, or for one that was deleted.
+fn letter(record: Option<v1::Record>, origin: &Origin) -> v1::Record {
+    let origin = origin.iter().map(|(name, value)| header(name, value));
+    let Some(v1::Record { key, value, mut headers, .. }) = record else { return empty(origin.collect()) };
+    headers.extend(origin);
+    v1::Record { key, value, headers, ..Default::default() }
+}
+
+/// A letter that has nothing of its record.
+fn empty(mut origin: Vec<v1::Header>) -> v1::Record {
+    origin.push(header("omitted", "key,value,headers"));
+    v1::Record { value: Some(Bytes::new()), headers: origin, ..Default::default() }
+}
+
+/// A compressed batch with one letter.
+fn compressed(letter: &v1::Record, now: Timestamp) -> Bytes {
+    let headers = letter.headers.iter();
+    let headers =
+        Vec::from_iter(headers.map(|one| Header { key: one.stored_key(), value: one.value.as_deref() }));
+    let mut batch = BatchBuilder::new(Compression::Zstd, HEADER_LEN + size(letter));
+    batch.append(now, letter.key.as_deref(), letter.value.as_deref(), &headers);
+    batch.finish(ProducerStamp::NONE)
+}
+
+/// Leaves out parts of a letter that has more than `room` bytes, in the way of the client libraries.
+fn shortened(mut letter: v1::Record, room: usize) -> v1::Record {
+    if letter.headers.last() == empty(Vec::new()).headers.last() {
+        return letter;
     }
-    v1::Record {
-        value: Some(Bytes::new()),
-        headers: origin().chain([header("omitted", "key,value,headers")]).collect(),
-        ..Default::default()
-    }
+    let origin = letter.headers[letter.headers.len() - ORIGIN_HEADERS..].to_vec();
+    letter.value = Some(Bytes::new());
+    letter.headers.push(header("omitted", "value"));
+    if size(&letter) <= room { letter } else { empty(origin) }
 }
