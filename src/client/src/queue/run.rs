@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::queue::{MAX_PAUSE, MAX_REASON_BYTES, MAX_RECORDS};
+use thalweg_core::queue::{MAX_PAUSE, MAX_REASON_BYTES};
 use thalweg_core::{PartitionId, Retriable};
 use thalweg_proto::ApiError;
 use tokio::task::{Id, JoinError, JoinSet};
@@ -19,8 +19,9 @@ use tonic::Status;
 
 /// The most settlements in one message. With long names and reasons, it stays below the broker's limit.
 const MAX_SETTLEMENTS: usize = 1_000;
-/// The worker gives no credit while this many settlements have no answer.
-const MAX_UNANSWERED: usize = 4 * MAX_RECORDS as usize;
+/// While this many messages with settlements have no answer, the worker collects its next settlements and credit.
+/// Neighbouring records then share one settlement.
+const MAX_UNANSWERED: usize = 2;
 
 /// A locked record. The order puts the records of one lock together.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,7 +163,7 @@ impl Run<'_> {
         self.credit = self.credit.saturating_sub(records.len());
         // The queue's setting may change while older locks are held.
         let third = Duration::from_millis(lock_ms.into()) / 3;
-        self.renew_every = if self.running.is_empty() { third } else { third.min(self.renew_every) };
+        self.renew_every = if self.renew_at.is_none() { third } else { third.min(self.renew_every) };
         self.renew_at = self.renew_at.into_iter().chain([Instant::now() + third]).min();
         for record in records {
             let locked = Locked { lock_id, topic: Arc::clone(&topic), partition, offset: record.offset };
@@ -219,11 +220,12 @@ impl Run<'_> {
 
     /// Sends the new settlements, and credit for the free handlers.
     fn send(&mut self) {
-        let Some(link) = &self.link else { return };
-        let is_behind = self.unanswered.values().map(Vec::len).sum::<usize>() >= MAX_UNANSWERED;
+        let Some(link) = self.link.as_ref().filter(|_| self.unanswered.len() < MAX_UNANSWERED) else {
+            return;
+        };
         let free = (self.worker.config.concurrency.saturating_sub(self.running.len()) as u64)
             .min(self.jobs_left) as usize;
-        let mut credit = if is_behind { 0 } else { free.saturating_sub(self.credit) };
+        let mut credit = free.saturating_sub(self.credit);
         self.credit += credit;
         for some in ranges(std::mem::take(&mut self.finished)).chunks(MAX_SETTLEMENTS) {
             self.last_settle_id += 1;
@@ -241,12 +243,12 @@ impl Run<'_> {
         }
     }
 
-    /// Renews the locks of the running handlers. The answers do not matter: a lost lock fails its settlement too.
+    /// Renews the locks that have no settlement yet. The answers do not matter: a lost lock fails its settlement too.
     fn renew(&mut self) {
-        self.renew_at = (!self.running.is_empty()).then(|| Instant::now() + self.renew_every);
+        let held = self.running.values().chain(self.finished.iter().map(|(locked, _)| locked));
         let renewal = JobError { outcome: proto::Outcome::Renew, ..JobError::failed("") };
-        let renewals =
-            ranges(self.running.values().map(|locked| (locked.clone(), Some(renewal.clone()))).collect());
+        let renewals = ranges(held.map(|locked| (locked.clone(), Some(renewal.clone()))).collect());
+        self.renew_at = (!renewals.is_empty()).then(|| Instant::now() + self.renew_every);
         for (link, some) in
             self.link.iter().flat_map(|link| renewals.chunks(MAX_SETTLEMENTS).map(move |some| (link, some)))
         {
