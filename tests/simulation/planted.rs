@@ -62,12 +62,8 @@ pub fn seed_of(bug: Bug) -> u64 {
         Bug::MoveBeforeGivenBack => 8,
         Bug::UnfencedOwner => 7,
         Bug::AckBeforeSync | Bug::CommitBeforeDurable => 6,
-        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
-        Bug::CommitOfAnybody
-        | Bug::InSyncWithoutEnd
-        | Bug::TrustsAbortIndex
-        | Bug::LostMarkerStays
-        | Bug::TopicKnownByName => 2,
+        Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted | Bug::LostMarkerStays => 3,
+        Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::TopicKnownByName => 2,
         _ => 1,
     }
 }
