@@ -168,4 +168,11 @@ fn a_large_dead_letter_is_compressed_and_only_then_shortened() {
         (value, line.contains("thalweg-dead-letter-omitted"), line.contains("key,value,headers"))
     }));
     assert_eq!(letters, [(5, false, false), (100_000, false, false), (0, true, false), (0, true, true)]);
+
+    dev.cli(&["topic", "alter", "failed", "--config", "compression.type=uncompressed"]).run().ok();
+    dev.cli(&["queue", "retry", "q", "--topic", "t:0", "--offset", "1"]).run().ok();
+    dev.cli(&["queue", "work", "q", "t", "--until-end"]).args(["--", "sh", "-c", "exit 65"]).run().ok();
+    let letters =
+        dev.cli(&["consume", "failed", "--from-beginning", "-n", "5", "-o", "json"]).run().ok().text();
+    assert!(letters.lines().last().unwrap().contains("thalweg-dead-letter-omitted"));
 }

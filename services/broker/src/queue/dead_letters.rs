@@ -97,8 +97,10 @@ pub async fn copy(
     let payload = match letters.pop_if(|_| bytes_of_first > room) {
         None => Payload::Records(v1::RecordSet { records: letters }),
         Some(large) => {
+            // The leader would convert the batch to its topic's codec.
+            let codec = settings.compression.unwrap_or(Compression::Zstd);
             let may_inflate = bytes_of_first + HEADER_LEN <= forwarder.config.limits.max_inflated_bytes;
-            let batch = may_inflate.then(|| compressed(&large, forwarder.engine.clock.now()));
+            let batch = may_inflate.then(|| compressed(&large, codec, forwarder.engine.clock.now()));
             match batch.filter(|batch| batch.len() <= settings.max_message_bytes) {
                 Some(batch) => Payload::RecordBatch(batch),
                 None => Payload::Records(v1::RecordSet { records: vec![shortened(large, room)] }),
@@ -146,11 +148,11 @@ fn empty(mut origin: Vec<v1::Header>) -> v1::Record {
 }
 
 /// A compressed batch with one letter.
-fn compressed(letter: &v1::Record, now: Timestamp) -> Bytes {
+fn compressed(letter: &v1::Record, codec: Compression, now: Timestamp) -> Bytes {
     let headers = letter.headers.iter();
     let headers =
         Vec::from_iter(headers.map(|one| Header { key: one.stored_key(), value: one.value.as_deref() }));
-    let mut batch = BatchBuilder::new(Compression::Zstd, HEADER_LEN + size(letter));
+    let mut batch = BatchBuilder::new(codec, HEADER_LEN + size(letter));
     batch.append(now, letter.key.as_deref(), letter.value.as_deref(), &headers);
     batch.finish(ProducerStamp::NONE)
 }
