@@ -57,7 +57,7 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
         Bug::MarkerBeforeDecision => 22,
-        Bug::WriteWithoutJoining => 23,
+        Bug::WriteWithoutJoining => 24,
         Bug::NextMarkerDecides => 15,
         Bug::MoveBeforeGivenBack => 8,
         Bug::UnfencedOwner => 7,
