@@ -53,6 +53,7 @@ pub fn resource_type(resource_type: i32) -> Option<ResourceType> {
         v1::ResourceType::Group => ResourceType::Group,
         v1::ResourceType::TransactionalId => ResourceType::TransactionalId,
         v1::ResourceType::Cluster => ResourceType::Cluster,
+        v1::ResourceType::Subject => ResourceType::Subject,
     })
 }
 
@@ -63,6 +64,7 @@ pub const fn resource_type_to_proto(resource_type: ResourceType) -> v1::Resource
         ResourceType::Group => v1::ResourceType::Group,
         ResourceType::TransactionalId => v1::ResourceType::TransactionalId,
         ResourceType::Cluster => v1::ResourceType::Cluster,
+        ResourceType::Subject => v1::ResourceType::Subject,
     }
 }
 

@@ -379,6 +379,8 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::NoReassignmentInProgress
         | E::UnknownMember
         | E::UnknownGroup
+        | E::UnknownSubject
+        | E::UnknownSchema
         | E::UnknownTransactionalId => Code::NotFound,
         E::TopicAlreadyExists | E::DuplicateBrokerId => Code::AlreadyExists,
         E::InvalidRequest
@@ -389,6 +391,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::CorruptBatch
         | E::MessageTooLarge
         | E::InvalidTimestamp
+        | E::InvalidSchema
         | E::UnsupportedCompression => Code::InvalidArgument,
         E::OffsetOutOfRange => Code::OutOfRange,
         E::NotLeader
@@ -414,6 +417,8 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::InvalidTransactionState
         | E::LockLost
         | E::WrongGroupKind
+        | E::IncompatibleSchema
+        | E::SchemaInUse
         | E::ProducerFenced => Code::FailedPrecondition,
         E::TransactionAborted | E::TransactionTimedOut => Code::Aborted,
         E::LeaderNotAvailable

@@ -38,16 +38,17 @@ impl Reply {
             return answer.dead.is_some()
                 || answer.description.as_ref().is_some_and(|queue| !queue.partitions.is_empty());
         }
-        matches!(
-            self,
-            Reply::FetchOffsets(_)
-                | Reply::ListGroups(_)
-                | Reply::DescribeGroup(_)
-                | Reply::ListTransactions(_)
-                | Reply::DescribeTransaction(_)
-                | Reply::FindOutcomes(_)
-                | Reply::ListOffsetTransactions(_)
-        )
+        matches!(self, Reply::SchemaLog(answer) if !answer.is_written)
+            || matches!(
+                self,
+                Reply::FetchOffsets(_)
+                    | Reply::ListGroups(_)
+                    | Reply::DescribeGroup(_)
+                    | Reply::ListTransactions(_)
+                    | Reply::DescribeTransaction(_)
+                    | Reply::FindOutcomes(_)
+                    | Reply::ListOffsetTransactions(_)
+            )
     }
 
     /// The approximate size in memory, in bytes. Short entries need much more memory than space in the
@@ -61,6 +62,7 @@ impl Reply {
                     answer.description.as_ref().map_or(0, |queue| size_of_val(queue.partitions.as_slice()));
                 partitions + answer.dead.as_ref().map_or(0, |dead| size_of_val(dead.ranges.as_slice()))
             }
+            Reply::SchemaLog(answer) => size_of_val(answer.records.as_slice()),
             Reply::CommitOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::FetchOffsets(answer) => size_of_val(answer.offsets.as_slice()),
             Reply::ListGroups(answer) => size_of_val(answer.groups.as_slice()),

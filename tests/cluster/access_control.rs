@@ -17,6 +17,7 @@ mod queues;
 mod resets;
 mod restored;
 mod roles;
+mod schemas;
 mod secrets;
 mod server_ports;
 mod servers;

@@ -38,6 +38,7 @@ mod real_logs;
 mod replicated;
 mod restored;
 mod rolling;
+mod schemas;
 mod stored_data;
 mod streaming_input;
 mod streams;

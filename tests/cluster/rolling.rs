@@ -12,6 +12,7 @@ mod load;
 mod old_clients;
 mod queues;
 mod readers;
+mod schemas;
 mod times;
 mod tls;
 mod transactions;
@@ -28,7 +29,7 @@ use times::Times;
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 15;
+const NEWEST: u64 = 16;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.
@@ -179,11 +180,13 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     }
     transactions::follow_the_level(&cluster, before, "at-the-old-level");
     queues::follow_the_level(&cluster, before, TOPIC);
+    schemas::follow_the_level(&cluster, before);
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
     transactions::follow_the_level(&cluster, NEWEST, "at-the-new-level");
     queues::follow_the_level(&cluster, NEWEST, TOPIC);
+    schemas::follow_the_level(&cluster, NEWEST);
     old_clients::work(&cluster, &old);
 
     for process in [Process::Coordinator(1), Process::Broker(1)] {

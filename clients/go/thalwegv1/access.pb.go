@@ -128,6 +128,8 @@ const (
 	ResourceType_RESOURCE_TYPE_TRANSACTIONAL_ID ResourceType = 3
 	// The cluster, which has no name.
 	ResourceType_RESOURCE_TYPE_CLUSTER ResourceType = 4
+	// A subject of the schema registry.
+	ResourceType_RESOURCE_TYPE_SUBJECT ResourceType = 5
 )
 
 // Enum value maps for ResourceType.
@@ -138,6 +140,7 @@ var (
 		2: "RESOURCE_TYPE_GROUP",
 		3: "RESOURCE_TYPE_TRANSACTIONAL_ID",
 		4: "RESOURCE_TYPE_CLUSTER",
+		5: "RESOURCE_TYPE_SUBJECT",
 	}
 	ResourceType_value = map[string]int32{
 		"RESOURCE_TYPE_UNSPECIFIED":      0,
@@ -145,6 +148,7 @@ var (
 		"RESOURCE_TYPE_GROUP":            2,
 		"RESOURCE_TYPE_TRANSACTIONAL_ID": 3,
 		"RESOURCE_TYPE_CLUSTER":          4,
+		"RESOURCE_TYPE_SUBJECT":          5,
 	}
 )
 
@@ -2443,13 +2447,14 @@ const file_thalweg_v1_access_proto_rawDesc = "" +
 	"\x18ACCESS_OPERATION_OPERATE\x10\n" +
 	"\x12%\n" +
 	"!ACCESS_OPERATION_IDEMPOTENT_WRITE\x10\v\x12#\n" +
-	"\x1fACCESS_OPERATION_CLUSTER_ACTION\x10\f*\x9e\x01\n" +
+	"\x1fACCESS_OPERATION_CLUSTER_ACTION\x10\f*\xb9\x01\n" +
 	"\fResourceType\x12\x1d\n" +
 	"\x19RESOURCE_TYPE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13RESOURCE_TYPE_TOPIC\x10\x01\x12\x17\n" +
 	"\x13RESOURCE_TYPE_GROUP\x10\x02\x12\"\n" +
 	"\x1eRESOURCE_TYPE_TRANSACTIONAL_ID\x10\x03\x12\x19\n" +
-	"\x15RESOURCE_TYPE_CLUSTER\x10\x04*`\n" +
+	"\x15RESOURCE_TYPE_CLUSTER\x10\x04\x12\x19\n" +
+	"\x15RESOURCE_TYPE_SUBJECT\x10\x05*`\n" +
 	"\vPatternType\x12\x1c\n" +
 	"\x18PATTERN_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14PATTERN_TYPE_LITERAL\x10\x01\x12\x19\n" +

@@ -184,6 +184,16 @@ const (
 	ErrorCode_ERROR_CODE_LOCK_LOST ErrorCode = 63
 	// The id belongs to a queue and the call is for consumer groups, or the reverse. Status FAILED_PRECONDITION.
 	ErrorCode_ERROR_CODE_WRONG_GROUP_KIND ErrorCode = 64
+	// The subject does not exist, or is deleted. Status NOT_FOUND.
+	ErrorCode_ERROR_CODE_UNKNOWN_SUBJECT ErrorCode = 65
+	// The schema or the version does not exist, or is deleted. Status NOT_FOUND.
+	ErrorCode_ERROR_CODE_UNKNOWN_SCHEMA ErrorCode = 66
+	// The schema cannot be parsed, has a wrong reference, or is too complex. Status INVALID_ARGUMENT.
+	ErrorCode_ERROR_CODE_INVALID_SCHEMA ErrorCode = 67
+	// The schema is not compatible with the versions of its subject. Status FAILED_PRECONDITION.
+	ErrorCode_ERROR_CODE_INCOMPATIBLE_SCHEMA ErrorCode = 68
+	// The version cannot be deleted, because another schema has a reference to it. Status FAILED_PRECONDITION.
+	ErrorCode_ERROR_CODE_SCHEMA_IN_USE ErrorCode = 69
 )
 
 // Enum value maps for ErrorCode.
@@ -254,6 +264,11 @@ var (
 		62: "ERROR_CODE_WRITE_INTERRUPTED",
 		63: "ERROR_CODE_LOCK_LOST",
 		64: "ERROR_CODE_WRONG_GROUP_KIND",
+		65: "ERROR_CODE_UNKNOWN_SUBJECT",
+		66: "ERROR_CODE_UNKNOWN_SCHEMA",
+		67: "ERROR_CODE_INVALID_SCHEMA",
+		68: "ERROR_CODE_INCOMPATIBLE_SCHEMA",
+		69: "ERROR_CODE_SCHEMA_IN_USE",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                      0,
@@ -321,6 +336,11 @@ var (
 		"ERROR_CODE_WRITE_INTERRUPTED":                62,
 		"ERROR_CODE_LOCK_LOST":                        63,
 		"ERROR_CODE_WRONG_GROUP_KIND":                 64,
+		"ERROR_CODE_UNKNOWN_SUBJECT":                  65,
+		"ERROR_CODE_UNKNOWN_SCHEMA":                   66,
+		"ERROR_CODE_INVALID_SCHEMA":                   67,
+		"ERROR_CODE_INCOMPATIBLE_SCHEMA":              68,
+		"ERROR_CODE_SCHEMA_IN_USE":                    69,
 	}
 )
 
@@ -1125,7 +1145,7 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x06_valueB\x0f\n" +
 	"\r_timestamp_ms\"9\n" +
 	"\tRecordSet\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xe8\x11\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\x88\x13\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1e\n" +
@@ -1192,7 +1212,12 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x19ERROR_CODE_ACCESS_CHANGED\x10=\x12 \n" +
 	"\x1cERROR_CODE_WRITE_INTERRUPTED\x10>\x12\x18\n" +
 	"\x14ERROR_CODE_LOCK_LOST\x10?\x12\x1f\n" +
-	"\x1bERROR_CODE_WRONG_GROUP_KIND\x10@*\x99\x01\n" +
+	"\x1bERROR_CODE_WRONG_GROUP_KIND\x10@\x12\x1e\n" +
+	"\x1aERROR_CODE_UNKNOWN_SUBJECT\x10A\x12\x1d\n" +
+	"\x19ERROR_CODE_UNKNOWN_SCHEMA\x10B\x12\x1d\n" +
+	"\x19ERROR_CODE_INVALID_SCHEMA\x10C\x12\"\n" +
+	"\x1eERROR_CODE_INCOMPATIBLE_SCHEMA\x10D\x12\x1c\n" +
+	"\x18ERROR_CODE_SCHEMA_IN_USE\x10E*\x99\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x14\n" +

@@ -17,7 +17,13 @@ const { READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CO
 /** The operations that can be asked about. */
 export const OPERATIONS = [READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS, OPERATE];
 /** The kinds of resources. */
-export const KINDS = [ResourceType.TOPIC, ResourceType.GROUP, ResourceType.TRANSACTIONAL_ID, ResourceType.CLUSTER];
+export const KINDS = [
+  ResourceType.TOPIC,
+  ResourceType.GROUP,
+  ResourceType.TRANSACTIONAL_ID,
+  ResourceType.SUBJECT,
+  ResourceType.CLUSTER,
+];
 
 function resourceText({ resourceType, patternType, resourceName }: Rule): string {
   const kind = resourceKind(resourceType);

@@ -26,6 +26,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/cluster.proto",
     "thalweg/v1/group.proto",
     "thalweg/v1/queue.proto",
+    "thalweg/v1/schema.proto",
     "thalweg/v1/transaction.proto",
     "thalweg/internal/v1/controller.proto",
     "thalweg/internal/v1/classic.proto",
@@ -34,6 +35,7 @@ const FILES: &[&str] = &[
     "thalweg/internal/v1/queue.proto",
     "thalweg/internal/v1/raft.proto",
     "thalweg/internal/v1/replication.proto",
+    "thalweg/internal/v1/schema.proto",
     "thalweg/internal/v1/transaction.proto",
 ];
 

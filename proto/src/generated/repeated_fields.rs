@@ -3,8 +3,10 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::AddOffsetsRequest>() { const FIELDS: &[Field] = &[inside(4, &[counted(5, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterConfigsRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterRolesRequest>() { const FIELDS: &[Field] = &[counted(1, "add", &[]), counted(2, "remove", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::CheckSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::ConfigureSubjectRequest>() { const FIELDS: &[Field] = &[counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreatePartitionsRequest>() { const FIELDS: &[Field] = &[counted(3, "assignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreateTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::DeleteGroupsRequest>() { const FIELDS: &[Field] = &[counted(1, "group_ids", &[])]; return FIELDS; }
@@ -21,6 +23,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::FetchOffsetsRequest>() { const FIELDS: &[Field] = &[counted(4, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "partitions", &[])]), inside(3, &[counted(1, "partitions", &[])])]; return FIELDS; }
+    if request == TypeId::of::<v1::FindSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::HeartbeatRequest>() { const FIELDS: &[Field] = &[inside(5, &[counted(1, "topics", &[])]), inside(6, &[counted(1, "topics", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::JoinRequest>() { const FIELDS: &[Field] = &[inside(1, &[inside(4, &[counted(1, "topics", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ListOffsetsRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
@@ -31,6 +34,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::ProduceStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])])]; return FIELDS; }
     if request == TypeId::of::<v1::ReassignPartitionsRequest>() { const FIELDS: &[Field] = &[counted(1, "reassignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ReceiveRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::RegisterSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RemoveAccessRulesRequest>() { const FIELDS: &[Field] = &[counted(1, "rules", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ResetOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[]), inside(7, &[counted(1, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::RestoreSetAsideRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }

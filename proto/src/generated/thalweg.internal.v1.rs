@@ -286,6 +286,16 @@ pub struct CreateTransactionsTopicResponse {
     #[prost(uint64, tag = "1")]
     pub metadata_version: u64,
 }
+/// Asks for the topic __schemas.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateSchemasTopicRequest {}
+/// The topic exists.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateSchemasTopicResponse {
+    /// A version of the metadata that has the topic.
+    #[prost(uint64, tag = "1")]
+    pub metadata_version: u64,
+}
 /// The state from which the metadata is watched.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchImageRequest {
@@ -1208,6 +1218,36 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// The same for __schemas. It is not created while brokers that are down may have an earlier one.
+        pub async fn create_schemas_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateSchemasTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateSchemasTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/CreateSchemasTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "CreateSchemasTopic",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
         /// one.
         /// Errors: FAILED_PRECONDITION (another cluster), CONTROLLER_NOT_AVAILABLE.
@@ -1522,6 +1562,14 @@ pub mod controller_service_server {
             request: tonic::Request<super::CreateTransactionsTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CreateTransactionsTopicResponse>,
+            tonic::Status,
+        >;
+        /// The same for __schemas. It is not created while brokers that are down may have an earlier one.
+        async fn create_schemas_topic(
+            &self,
+            request: tonic::Request<super::CreateSchemasTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateSchemasTopicResponse>,
             tonic::Status,
         >;
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
@@ -2046,6 +2094,55 @@ pub mod controller_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateTransactionsTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.ControllerService/CreateSchemasTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateSchemasTopicSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::CreateSchemasTopicRequest>
+                    for CreateSchemasTopicSvc<T> {
+                        type Response = super::CreateSchemasTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateSchemasTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::create_schemas_topic(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateSchemasTopicSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3368,6 +3465,81 @@ pub mod queue_log_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A broker's call to the owner of __schemas: it writes records, and reads those that the broker lacks (ADR 51).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaLogCall {
+    /// The state that the broker has.
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<SchemaLogPosition>,
+    /// Records to write. They are written only if `position` is the present state.
+    #[prost(message, repeated, tag = "2")]
+    pub records: ::prost::alloc::vec::Vec<SchemaRecord>,
+    /// Answer only after the log has confirmed that this coordinator still owns it.
+    #[prost(bool, tag = "3")]
+    pub needs_proof: bool,
+}
+/// The answer of the owner of __schemas. All that it has is durable.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaLogReply {
+    /// Whether the call's records were written. If so, `records` is empty.
+    #[prost(bool, tag = "1")]
+    pub is_written: bool,
+    /// The records after the call's position. With another generation: the first records of the whole state.
+    #[prost(message, repeated, tag = "2")]
+    pub records: ::prost::alloc::vec::Vec<SchemaRecord>,
+    /// The state after these records.
+    #[prost(message, optional, tag = "3")]
+    pub position: ::core::option::Option<SchemaLogPosition>,
+    /// Whether more records follow.
+    #[prost(bool, tag = "4")]
+    pub has_more: bool,
+}
+/// A state of the registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaLogPosition {
+    /// A random number that is not 0. It changes when the owner loads the log, or forgets deletions.
+    #[prost(fixed64, tag = "1")]
+    pub generation: u64,
+    /// The number of the last record in this generation.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+}
+/// A record of __schemas.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaRecord {
+    /// The key. Its first two bytes tell the type of the value.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// The value. Absent: the key is deleted.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// The stored form of a schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredSchema {
+    /// The schema.
+    #[prost(message, optional, tag = "1")]
+    pub schema: ::core::option::Option<super::super::v1::Schema>,
+    /// Its GUID.
+    #[prost(string, tag = "2")]
+    pub guid: ::prost::alloc::string::String,
+    /// The SHA-256 of its format, its text in a fixed layout, and its references.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub fingerprint: ::prost::bytes::Bytes,
+    /// The same for its normal form.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub normal_fingerprint: ::prost::bytes::Bytes,
+}
+/// The stored form of a subject's version, and of the highest id.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredSchemaVersion {
+    /// The schema's id.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// Whether the version is soft-deleted.
+    #[prost(bool, tag = "2")]
+    pub is_deleted: bool,
+}
 /// The markers to write.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteMarkersRequest {
@@ -3981,7 +4153,7 @@ pub struct GroupCall {
     /// The call.
     #[prost(
         oneof = "group_call::Call",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub call: ::core::option::Option<group_call::Call>,
 }
@@ -4050,6 +4222,9 @@ pub mod group_call {
         /// A call about a queue.
         #[prost(message, tag = "31")]
         Queue(super::QueueCall),
+        /// A call to the owner of __schemas.
+        #[prost(message, tag = "32")]
+        SchemaLog(super::SchemaLogCall),
     }
 }
 /// Cancels a call.
@@ -4085,7 +4260,7 @@ pub struct GroupReply {
     /// The answer.
     #[prost(
         oneof = "group_reply::Reply",
-        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
+        tags = "10, 11, 12, 13, 14, 15, 16, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub reply: ::core::option::Option<group_reply::Reply>,
 }
@@ -4151,6 +4326,9 @@ pub mod group_reply {
         /// The answer to queue.
         #[prost(message, tag = "31")]
         Queue(::prost::alloc::boxed::Box<super::QueueReply>),
+        /// The answer of the owner of __schemas.
+        #[prost(message, tag = "32")]
+        SchemaLog(super::SchemaLogReply),
     }
 }
 /// Generated client implementations.

@@ -32,6 +32,7 @@ mod peers;
 mod produce;
 mod queue;
 mod read;
+mod schemas;
 mod search;
 mod store;
 mod stream;

@@ -53,7 +53,7 @@ use broker_heartbeats::BrokerHeartbeats;
 use coordinator_heartbeats::CoordinatorHeartbeats;
 use disk::Disk;
 use duties::Duties;
-use duties::internal_topics::InternalTopic;
+use duties::internal_topics::{InternalTopic, TopicsOnDemand};
 use metrics::ControllerSource;
 use peers::Peers;
 use quorum::Quorum;
@@ -160,7 +160,10 @@ impl Controller {
             coordinators.clone(),
         ));
         let recoveries = Recoveries::new(quorum.clone());
-        let transactions_topic = InternalTopic::transactions(&config);
+        let on_demand = TopicsOnDemand {
+            transactions: InternalTopic::transactions(&config),
+            schemas: InternalTopic::schemas(&config),
+        };
         // The server stops only after leadership was handed over, so that calls are answered until then.
         let serving = Shutdown::new();
         let server = GrpcServer::builder("controller")
@@ -181,7 +184,7 @@ impl Controller {
                         voters.clone(),
                         features,
                         recoveries.clone(),
-                        transactions_topic.clone(),
+                        on_demand.clone(),
                         serving.clone(),
                     )
                     .with_offsets_topic_replicas(config.offsets_topic_replication_factor),
@@ -215,7 +218,7 @@ impl Controller {
             reports,
             voters,
             recoveries,
-            transactions_topic,
+            on_demand,
             config,
         );
         supervisor.spawn_critical("leader duties", duties.run(shutdown.clone()));

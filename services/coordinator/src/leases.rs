@@ -2,12 +2,13 @@
 
 use crate::mailboxes::ShardMailbox;
 use crate::node::Node;
+use crate::schemas::SchemaLog;
 use crate::serving::{Groups, HostedShard, LeasedShard, serve};
 use crate::transactions::TransactionShard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{MetadataImage, ShardLease};
 use thalweg_core::{CoordinatorEpoch, CoordinatorId, TopicPartition};
 use thalweg_runtime::Shutdown;
@@ -68,6 +69,7 @@ fn follow(
         if !stays {
             match at.topic.as_str() {
                 TRANSACTIONS_TOPIC => node.transactions.close(at.partition, running.lease.epoch),
+                SCHEMAS_TOPIC => node.schemas.close(at.partition, running.lease.epoch),
                 _ => node.groups.close(at.partition, running.lease.epoch),
             }
             running.lease_over.trigger();
@@ -81,6 +83,7 @@ fn follow(
         let lease_over = match at.topic.as_str() {
             OFFSETS_TOPIC => start::<Groups>(node, &at, lease, tasks),
             TRANSACTIONS_TOPIC => start::<TransactionShard>(node, &at, lease, tasks),
+            SCHEMAS_TOPIC => start::<SchemaLog>(node, &at, lease, tasks),
             // A newer version has shards of another kind. It must not lease them to this process.
             _ => continue,
         };

@@ -29,6 +29,7 @@ mod node;
 mod queue_metrics;
 mod queue_orders;
 mod reply_queue;
+mod schemas;
 mod seams;
 mod serving;
 pub mod shard;

@@ -18,6 +18,7 @@ use thalweg_client::controllers::{ClusterClock, Controllers, MetadataStore};
 use thalweg_client::trace::Tracing;
 use thalweg_core::metadata::MetadataImage;
 use thalweg_core::{BrokerId, Moment};
+use thalweg_proto::internal::v1::SchemaLogCall;
 use thalweg_runtime::Shutdown;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -48,6 +49,8 @@ pub struct Node {
     pub groups: Mailboxes<ShardCall>,
     /// The shards of `__transaction_state` that are loaded or served here.
     pub transactions: Mailboxes<TransactionCall>,
+    /// The shard of `__schemas`, if it is loaded or served here.
+    pub schemas: Mailboxes<SchemaLogCall>,
     /// Tells partitions the end of transactions.
     pub markers: MarkerSender,
     /// Counts transactions for metrics.
@@ -98,6 +101,7 @@ impl Node {
             started: Instant::now(),
             groups: Mailboxes::default(),
             transactions: Mailboxes::default(),
+            schemas: Mailboxes::default(),
             transaction_metrics: TransactionMetrics::default(),
             counters: Counters::default(),
             calls: AtomicU64::new(1),
@@ -118,12 +122,12 @@ impl Node {
 
     /// The number of shards that are loaded or served here.
     pub fn shard_count(&self) -> usize {
-        self.groups.len() + self.transactions.len()
+        self.groups.len() + self.transactions.len() + self.schemas.len()
     }
 
     /// The number of shards that are loaded and served.
     pub fn served_count(&self) -> usize {
-        self.groups.served() + self.transactions.served()
+        self.groups.served() + self.transactions.served() + self.schemas.served()
     }
 
     /// Tells a shard that the callers of these calls are gone.
@@ -131,6 +135,7 @@ impl Node {
         match shard {
             ShardId::Groups(shard) => _ = self.groups.send(shard, Message::Cancel(calls)),
             ShardId::Transactions(shard) => _ = self.transactions.send(shard, Message::Cancel(calls)),
+            ShardId::Schemas => {}
         }
     }
 

@@ -14,6 +14,7 @@ mod operator;
 mod profile;
 pub mod queues;
 pub mod records;
+pub mod schemas;
 mod servers;
 mod store;
 mod tls;
@@ -95,6 +96,8 @@ pub enum Command {
     Group(GroupArgs),
     /// Work on queues, in which many workers share single records, and manage them
     Queue(queues::QueueArgs),
+    /// Register, check, list, show and delete schemas
+    Schema(schemas::SchemaArgs),
     /// List, describe and abort transactions
     #[command(visible_alias = "txn")]
     Transaction(TransactionArgs),

@@ -175,6 +175,16 @@ codes! {
     LockLost = 63, "LOCK_LOST", No;
     /// The id belongs to a queue and the call is for consumer groups, or the reverse.
     WrongGroupKind = 64, "WRONG_GROUP_KIND", No;
+    /// The subject does not exist, or is deleted.
+    UnknownSubject = 65, "UNKNOWN_SUBJECT", No;
+    /// The schema or the version does not exist, or is deleted.
+    UnknownSchema = 66, "UNKNOWN_SCHEMA", No;
+    /// The schema cannot be parsed, has a wrong reference, or is too complex.
+    InvalidSchema = 67, "INVALID_SCHEMA", No;
+    /// The schema is not compatible with the versions of its subject.
+    IncompatibleSchema = 68, "INCOMPATIBLE_SCHEMA", No;
+    /// The version cannot be deleted, because another schema has a reference to it.
+    SchemaInUse = 69, "SCHEMA_IN_USE", No;
 }
 
 impl ErrorCode {

@@ -59,6 +59,11 @@ impl HttpError {
             || self.status == StatusCode::TOO_MANY_REQUESTS
     }
 
+    /// The message and what to do about it, as one text.
+    pub(crate) fn with_remedy(&self) -> String {
+        format!("{}; {}", self.error.message, self.remedy)
+    }
+
     /// The value of the field `error`.
     pub(crate) fn to_json(&self) -> Value {
         json!({

@@ -1,4 +1,5 @@
-//! The HTTP front end of a broker: the web console, the public services as gRPC-Web, and the HTTP API (ADR 45).
+//! The HTTP front end of a broker: the web console, the public services as gRPC-Web, the HTTP API (ADR 45), and
+//! Confluent's API for schemas.
 //!
 //! It has no access to the broker. Each request becomes gRPC calls in the same process, with the caller's own
 //! credential. So rights, quotas and the audit log exist once.
@@ -16,6 +17,7 @@ mod query;
 mod queues;
 mod read;
 mod record_headers;
+mod registry;
 mod session;
 mod topics;
 mod upstream;
@@ -31,6 +33,7 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
 use http_body::Body as _;
 use query::Query;
+use registry::RegistryError;
 use std::sync::Arc;
 use thalweg_runtime::server::{Calls, WebFront};
 use tonic::body::Body;
@@ -69,12 +72,11 @@ impl Front {
     /// Answers a request that the guards let through.
     async fn guarded(
         &self,
-        mut request: Request<()>,
+        request: Request<()>,
         body: &mut Body,
         calls: Calls,
     ) -> Result<Response<Body>, HttpError> {
         guard::check_host(&request, &self.settings.hosts)?;
-        remove_prefix(&mut request, &self.settings.path_prefix);
         if let Some(asset) = assets::answer(&request) {
             return Ok(asset);
         }
@@ -105,6 +107,10 @@ impl Front {
                 .oneshot(Request::from_parts(head, std::mem::take(body)))
                 .await;
             return Ok(response.map(Body::new));
+        }
+        if registry::has_path(head.uri.path()) {
+            let answer = registry::serve(Upstream::new(calls, &head), &self.bodies, &head, body).await;
+            return Ok(answer.unwrap_or_else(RegistryError::into_response));
         }
         let (upstream, query) =
             (Upstream::new(calls, &head), Query::parse(head.uri.query().unwrap_or_default()));
@@ -154,7 +160,7 @@ impl Front {
             _ => Err(HttpError::refused(
                 StatusCode::NOT_FOUND,
                 format!("the path {} does not exist", head.uri.path()),
-                "use /topics, /topics/NAME/records, /groups or /queues/ID; /openapi.json describes them. If a proxy \
+                "use /topics, /topics/NAME/records, /groups or /queues/ID; /openapi.json describes them. Schemas are at /subjects. If a proxy \
                  passes its own path on, name that with --http-path-prefix. gRPC has the port of --listen",
             )),
         }
@@ -166,9 +172,13 @@ impl WebFront for Front {
         Box::pin(async move {
             let is_head = request.method() == Method::HEAD;
             let (is_http2, mut body) = (request.version() == Version::HTTP_2, Body::empty());
-            let request = request.map(|sent| body = sent);
-            let mut response =
-                self.guarded(request, &mut body, calls).await.unwrap_or_else(HttpError::into_response);
+            let mut request = request.map(|sent| body = sent);
+            remove_prefix(&mut request, &self.settings.path_prefix);
+            let refuse = match registry::has_path(request.uri().path()) {
+                true => |error| RegistryError::from(error).into_response(),
+                false => HttpError::into_response,
+            };
+            let mut response = self.guarded(request, &mut body, calls).await.unwrap_or_else(refuse);
             if is_http2 {
                 body::discard(body).await;
             }

@@ -81,7 +81,7 @@ spec:
                         minItems: 1
                         type: array
                       resources:
-                        description: "The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all names that begin with NAME."
+                        description: "The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster. NAME* selects all names that begin with NAME."
                         items:
                           maxLength: 270
                           minLength: 1
@@ -226,7 +226,7 @@ spec:
                             minItems: 1
                             type: array
                           resources:
-                            description: "The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all names that begin with NAME."
+                            description: "The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster. NAME* selects all names that begin with NAME."
                             items:
                               maxLength: 270
                               minLength: 1

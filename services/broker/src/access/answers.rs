@@ -45,6 +45,8 @@ complete! {
     ListGroupsResponse,
     SearchResponse,
     ListDeadRecordsResponse,
+    RegisterSchemaResponse, FindSchemaResponse, CheckSchemaResponse, GetSchemaResponse, GetSchemaVersionResponse,
+    ListSchemaVersionsResponse, DeleteSchemaVersionsResponse, DescribeSubjectResponse, ConfigureSubjectResponse,
 }
 
 impl FilteredAnswer for QueueReply {}

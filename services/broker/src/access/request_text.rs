@@ -38,6 +38,8 @@ fn write_request(text: &mut LimitedText, request: &dyn AnyRequest) -> fmt::Resul
         write!(text, "user {principal:?}{}", if *scram { " with SCRAM" } else { "" })
     } else if let Some(v1::SetPasswordRequest { principal, scram, .. }) = any.downcast_ref() {
         write!(text, "user {principal:?}{}", if *scram == Some(true) { " with SCRAM" } else { "" })
+    } else if let Some(v1::RegisterSchemaRequest { subject, id, version, .. }) = any.downcast_ref() {
+        write!(text, "subject {subject:?}, id {id:?}, version {version:?}")
     } else if let Some(v1::DeleteTokenRequest { id }) = any.downcast_ref() {
         // People sometimes pass the whole token in place of its id.
         match access::token_id(id) {

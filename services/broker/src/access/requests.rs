@@ -223,6 +223,22 @@ by_name! {
     };
     RetryDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
 
+    // The registry checks the other rights: they depend on its versions and references.
+    RegisterSchemaRequest, true, |self, access| self.id.map_or(Ok(()), |_| access.check(Alter, Resource::CLUSTER));
+    FindSchemaRequest, false, |self, _access| Ok(());
+    CheckSchemaRequest, false, |self, _access| Ok(());
+    GetSchemaRequest, false, |self, _access| Ok(());
+    GetSchemaVersionRequest, false, |self, _access| Ok(());
+    ListSchemaVersionsRequest, false, |self, _access| Ok(());
+    DescribeSubjectRequest, false, |self, _access| Ok(());
+    DeleteSchemaVersionsRequest, true, |self, access| access.check(Delete, Resource::subject(&self.subject));
+    ConfigureSubjectRequest, true, |self, access| {
+        match self.subject.is_empty() || self.set.is_some_and(|set| set.mode() == v1::SubjectMode::Import) {
+            true => access.check(Alter, Resource::CLUSTER),
+            false => access.check(AlterConfigs, Resource::subject(&self.subject)),
+        }
+    };
+
     AddOffsetsRequest, false, |self, access| {
         access.check(Write, Resource::transactional_id(&self.transactional_id))?;
         self.commit.as_ref().map_or(Ok(()), |commit| commit.check(access))

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use thalweg_core::access::{
-    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, Operation, Principal, Reader, Resource, ResourceType,
-    TokenId,
+    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, MAX_SUBJECT_LEN, Operation, Principal, Reader, Resource,
+    ResourceType, TokenId,
 };
 use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
 use thalweg_core::planted::{Bug, planted};
@@ -545,6 +545,7 @@ impl UsedRights {
 fn too_long(resource: Resource<'_>) -> Option<ApiError> {
     let (field, max) = match resource.kind {
         ResourceType::Topic | ResourceType::Cluster => ("topic", MAX_RESOURCE_NAME_LEN),
+        ResourceType::Subject => ("subject", MAX_SUBJECT_LEN),
         ResourceType::Group => ("group_id", MAX_KAFKA_ID_LEN),
         ResourceType::TransactionalId => ("transactional_id", MAX_KAFKA_ID_LEN),
     };

@@ -140,6 +140,19 @@ impl ControllerLink {
         Ok(MetadataVersion(answer.metadata_version))
     }
 
+    /// The same for the topic of the schema registry.
+    pub async fn create_schemas_topic(&self, within: Duration) -> Result<MetadataVersion, ApiError> {
+        let answer = self
+            .controllers()
+            .call(Repeat::Safe, within, |target| {
+                let mut client = Controllers::client(&target.channel);
+                let request = timed(internal::CreateSchemasTopicRequest {}, within);
+                async move { Ok(client.create_schemas_topic(request).await?.into_inner()) }
+            })
+            .await?;
+        Ok(MetadataVersion(answer.metadata_version))
+    }
+
     /// Changes access rules, roles and tokens. Returns a version of the metadata that holds the changes.
     pub async fn change_access(
         &self,

@@ -23,7 +23,7 @@ use thalweg_proto::v1::{
     cluster_service_server::ClusterServiceServer, consumer_service_server::ConsumerServiceServer,
     group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
     producer_service_server::ProducerServiceServer, queue_service_server::QueueServiceServer,
-    transaction_service_server::TransactionServiceServer,
+    schema_service_server::SchemaServiceServer, transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
@@ -53,6 +53,7 @@ pub fn public(
         GrpcServer::builder("broker").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
     let clusters = ClusterServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let accesses = AccessServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let schemas = SchemaServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
     // A caller that logs in has no credential yet.
     let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
@@ -60,6 +61,7 @@ pub fn public(
     on_both_ports(groups(builder, &handler, limits), &handler, broker, limits)
         .service(limits.around(clusters))
         .service(limits.around(accesses))
+        .service(limits.around(schemas))
         .service(logins.around(login))
         .build()
 }

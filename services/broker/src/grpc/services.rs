@@ -16,6 +16,7 @@ use thalweg_proto::v1::group_service_server::GroupService;
 use thalweg_proto::v1::login_service_server::LoginService;
 use thalweg_proto::v1::producer_service_server::ProducerService;
 use thalweg_proto::v1::queue_service_server::QueueService;
+use thalweg_proto::v1::schema_service_server::SchemaService;
 use thalweg_proto::v1::transaction_service_server::TransactionService;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -99,6 +100,20 @@ service!(impl AdminService {
         claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
         describe_features(v1::DescribeFeaturesRequest) -> v1::DescribeFeaturesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
+    }
+});
+
+service!(impl SchemaService {
+    unary {
+        register_schema(v1::RegisterSchemaRequest) -> v1::RegisterSchemaResponse;
+        find_schema(v1::FindSchemaRequest) -> v1::FindSchemaResponse;
+        check_schema(v1::CheckSchemaRequest) -> v1::CheckSchemaResponse;
+        get_schema(v1::GetSchemaRequest) -> v1::GetSchemaResponse;
+        get_schema_version(v1::GetSchemaVersionRequest) -> v1::GetSchemaVersionResponse;
+        list_schema_versions(v1::ListSchemaVersionsRequest) -> v1::ListSchemaVersionsResponse;
+        delete_schema_versions(v1::DeleteSchemaVersionsRequest) -> v1::DeleteSchemaVersionsResponse;
+        describe_subject(v1::DescribeSubjectRequest) -> v1::DescribeSubjectResponse;
+        configure_subject(v1::ConfigureSubjectRequest) -> v1::ConfigureSubjectResponse;
     }
 });
 

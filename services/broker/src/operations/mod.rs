@@ -28,6 +28,7 @@ use crate::group::{Groups, classic, options};
 use crate::local::Local;
 use crate::produce::Writes;
 use crate::queue::Queues;
+use crate::schemas::Schemas;
 use crate::search::Searches;
 use crate::transaction::Transactions;
 use std::net::IpAddr;
@@ -50,6 +51,7 @@ pub struct Operations {
     groups: Arc<Groups>,
     queues: Arc<Queues>,
     records: records::Records,
+    schemas: Schemas,
     searches: Searches,
     transactions: transactions::TransactionCalls,
     users: users::Users,
@@ -94,6 +96,7 @@ impl Operations {
             admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
             cluster: cluster::Cluster(Arc::clone(forwarder)),
             records: records::Records(Arc::clone(forwarder)),
+            schemas: Schemas::new(local, &groups.coordinators),
             searches: Searches::new(Arc::clone(forwarder)),
             transactions: transactions::TransactionCalls {
                 transactions: Arc::clone(transactions),

@@ -9,6 +9,7 @@ use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use crate::group::{in_transaction, list, member, poll, reset};
 use crate::queue::calls as queue;
+use crate::schemas::Schemas;
 use crate::search::Searches;
 use crate::store;
 use thalweg_proto::{ApiError, v1};
@@ -110,4 +111,14 @@ operations! {
     describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: queue::describe;
     list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: queue::list_dead;
     retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: queue::retry_dead;
+
+    register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse, schemas: Schemas::register;
+    find_schema(FindSchemaRequest) -> FindSchemaResponse, schemas: Schemas::find;
+    check_schema(CheckSchemaRequest) -> CheckSchemaResponse, schemas: Schemas::check;
+    get_schema(GetSchemaRequest) -> GetSchemaResponse, schemas: Schemas::get;
+    get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse, schemas: Schemas::get_version;
+    list_schema_versions(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse, schemas: Schemas::list;
+    delete_schema_versions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse, schemas: Schemas::delete;
+    describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse, schemas: Schemas::describe;
+    configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse, schemas: Schemas::configure;
 }

@@ -1,4 +1,4 @@
-//! Append: one coordinator writes to the partitions of `__consumer_offsets` and `__transaction_state` that
+//! Append: one coordinator writes to the partitions of the internal topics that
 //! this broker leads, all on one stream. Many small batches that arrive, become durable and are answered at
 //! the same time need only one transport message in each direction.
 //!
@@ -20,7 +20,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::{ErrorCode, LeaseEpoch};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Registration, Slot, Waiter};
@@ -248,12 +248,13 @@ impl Appends {
 }
 
 /// The internal topic that a request names, and the key of its partition's queue. The keys of
-/// `__transaction_state` are negative.
+/// `__transaction_state` are negative, and `__schemas` has the lowest one.
 fn queue_of(topic: &str, partition: i32) -> Option<(&'static str, i32)> {
     match topic {
         _ if partition < 0 => None,
         "" | OFFSETS_TOPIC => Some((OFFSETS_TOPIC, partition)),
         TRANSACTIONS_TOPIC => Some((TRANSACTIONS_TOPIC, !partition)),
+        SCHEMAS_TOPIC if partition == 0 => Some((SCHEMAS_TOPIC, i32::MIN)),
         _ => None,
     }
 }

@@ -347,6 +347,13 @@ impl ControllerService for FakeController {
         Ok(Answer::new(internal::CreateTransactionsTopicResponse { metadata_version }))
     }
 
+    async fn create_schemas_topic(
+        &self,
+        _: Request<internal::CreateSchemasTopicRequest>,
+    ) -> Result<Answer<internal::CreateSchemasTopicResponse>, Status> {
+        Err(Status::unimplemented("tests/cluster/schemas tests the registry with real controllers"))
+    }
+
     async fn change_access(
         &self,
         request: Request<internal::ChangeAccessRequest>,

@@ -270,7 +270,9 @@ impl FakeCoordinator {
                 return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
             }
             Call::Cancel(_) => unreachable!("taken out before"),
-            Call::Classic(_) | Call::Queue(_) => unreachable!("no test here uses Kafka's protocol or queues"),
+            Call::Classic(_) | Call::Queue(_) | Call::SchemaLog(_) => {
+                unreachable!("no test here uses Kafka's protocol, queues or schemas")
+            }
             Call::InitProducer(call) => {
                 Reply::InitProducer(self.init_producer(call, within).await.map_err(Some)?)
             }

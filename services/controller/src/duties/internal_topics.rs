@@ -1,6 +1,6 @@
-//! Creates the internal topics: `__consumer_offsets` once there are a coordinator and enough brokers, and
-//! `__transaction_state` when the first transactional id is used. If the metadata was lost, both are restored
-//! from the brokers' data.
+//! Creates the internal topics: `__consumer_offsets` once there are a coordinator and enough brokers,
+//! `__transaction_state` when the first transactional id is used, and `__schemas` with the first change of the schema
+//! registry. If the metadata was lost, they are restored from the brokers' data.
 
 use crate::config::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::quorum::{Quorum, no_leader};
@@ -10,8 +10,8 @@ use std::time::Duration;
 use thalweg_core::config::Overrides;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::metadata::features::{SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
+use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, SCHEMAS_TOPIC_SETTINGS, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{Command, MetadataImage};
 use thalweg_core::{ErrorCode, MetadataVersion, TopicId, TopicName};
 use thalweg_proto::ApiError;
@@ -31,6 +31,9 @@ const MESSAGE_BYTES: &str = "8388608";
 /// How long brokers may take to report data that they have set aside, once there are enough brokers.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 
+/// The same for `__schemas` after a restore of the controllers. Brokers that are down must be fenced by then.
+const FENCING_WAIT: Duration = Duration::from_secs(15);
+
 /// An internal topic and its wanted settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct InternalTopicSpec {
@@ -42,6 +45,15 @@ struct InternalTopicSpec {
     partitions: i32,
     /// The replication factor. The topic is created once there are as many brokers.
     replication_factor: i32,
+}
+
+/// The internal topics that are created at their first use.
+#[derive(Debug, Clone)]
+pub struct TopicsOnDemand {
+    /// `__transaction_state`.
+    pub transactions: InternalTopic,
+    /// `__schemas`.
+    pub schemas: InternalTopic,
 }
 
 /// An internal topic that this controller creates while it leads. Cheap to clone.
@@ -71,6 +83,18 @@ impl InternalTopic {
             users: "transactions",
             partitions: config.transactions_topic_partitions,
             replication_factor: config.transactions_topic_replication_factor,
+        };
+        InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(false)) }
+    }
+
+    /// `__schemas`, with as many replicas as `__consumer_offsets`. It is needed from the first call of
+    /// [`create`](InternalTopic::create) on.
+    pub fn schemas(config: &ControllerConfig) -> InternalTopic {
+        let wanted = InternalTopicSpec {
+            name: SCHEMAS_TOPIC,
+            users: "schemas",
+            partitions: 1,
+            replication_factor: config.offsets_topic_replication_factor,
         };
         InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(false)) }
     }
@@ -137,13 +161,17 @@ impl InternalTopic {
             }
             if next(&image, wanted, true) == Next::Create {
                 possible.get_or_insert_with(Instant::now);
+            } else if wanted.name == SCHEMAS_TOPIC {
+                possible = None;
             }
             let next = next(&image, wanted, is_needed);
             if logged.replace(next) != Some(next) {
                 log_wait(next, &image, wanted);
             }
-            let reported = possible.unwrap_or_else(Instant::now) + REPORT_WAIT;
-            if next == Next::Create && may_have_old_data && Instant::now() < reported {
+            let may_be_lost = wanted.name == SCHEMAS_TOPIC && image.was_recovered();
+            let reported =
+                possible.unwrap_or_else(Instant::now) + if may_be_lost { FENCING_WAIT } else { REPORT_WAIT };
+            if next == Next::Create && (may_have_old_data || may_be_lost) && Instant::now() < reported {
                 // Brokers report within a few seconds that they have set the topic aside. A new topic would
                 // take its name, so wait for the reports first.
                 tokio::time::sleep_until(reported).await;
@@ -188,6 +216,8 @@ enum Next {
     AwaitCoordinator,
     /// Too few brokers could hold a replica.
     AwaitBrokers,
+    /// Brokers that are down may have all replicas of an earlier topic, which the metadata has lost.
+    AwaitReports,
     /// A user's topic has the name. It was created before the name was reserved.
     NameTaken,
     /// Create the topic.
@@ -195,15 +225,19 @@ enum Next {
 }
 
 fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Next {
-    let needed_level = if wanted.name == TRANSACTIONS_TOPIC { TRANSACTIONS_LEVEL } else { 0 };
+    let replicas = usize::try_from(wanted.replication_factor).unwrap_or(usize::MAX);
     match image.topic(wanted.name) {
         _ if !is_needed => Next::Nothing,
-        _ if image.feature_level() < needed_level => Next::AwaitLevel,
+        _ if image.feature_level() < wanted.needed_level() => Next::AwaitLevel,
         Some(topic) if topic.internal => Next::Nothing,
         Some(_) => Next::NameTaken,
         None if image.coordinators().len() == 0 => Next::AwaitCoordinator,
-        None if replica_takers(image) < usize::try_from(wanted.replication_factor).unwrap_or(usize::MAX) => {
-            Next::AwaitBrokers
+        None if replica_takers(image) < replicas => Next::AwaitBrokers,
+        // An empty registry would give the ids of the earlier one again.
+        None if wanted.name == SCHEMAS_TOPIC
+            && image.brokers().filter(|broker| broker.fenced).count() >= replicas =>
+        {
+            Next::AwaitReports
         }
         None => Next::Create,
     }
@@ -229,19 +263,28 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
             "{} cannot be served: a user's topic has the name of the cluster's own; delete it",
             wanted.users
         ),
-        Next::Nothing | Next::AwaitLevel | Next::AwaitCoordinator | Next::Create => {}
+        Next::Nothing | Next::AwaitLevel | Next::AwaitCoordinator | Next::AwaitReports | Next::Create => {}
     }
 }
 
 impl InternalTopicSpec {
+    fn needed_level(self) -> u16 {
+        match self.name {
+            TRANSACTIONS_TOPIC => TRANSACTIONS_LEVEL,
+            SCHEMAS_TOPIC => SCHEMAS_LEVEL,
+            _ => 0,
+        }
+    }
+
     /// The error for a caller that needs the topic.
     fn refusal(self, waits: Next, image: &MetadataImage) -> ApiError {
         let InternalTopicSpec { name, users, replication_factor, .. } = self;
         match waits {
             Next::AwaitLevel => {
                 let message = format!(
-                    "{users} need feature level {TRANSACTIONS_LEVEL}, and the cluster is at level {}; when every process is \
+                    "{users} need feature level {}, and the cluster is at level {}; when every process is \
                      new enough, raise it: thalweg cluster features upgrade",
+                    self.needed_level(),
                     image.feature_level()
                 );
                 ApiError::new(ErrorCode::IncompatibleFeatureLevel, message)
@@ -251,10 +294,17 @@ impl InternalTopicSpec {
                     format!("a user's topic has the name {name}, which the cluster needs; delete it");
                 ApiError::new(ErrorCode::PolicyViolation, message)
             }
+            Next::AwaitReports => {
+                let message = format!(
+                    "{name} is not created while brokers are down that may have an earlier one; start or unregister them"
+                );
+                ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+            }
             Next::AwaitBrokers => {
+                let flag = if name == TRANSACTIONS_TOPIC { "transactions" } else { "offsets" };
                 let message = format!(
                     "{users} need {replication_factor} brokers, and {} can take replicas; start more, or start the \
-                     controllers with a smaller --{users}-topic-replication-factor",
+                     controllers with a smaller --{flag}-topic-replication-factor",
                     replica_takers(image)
                 );
                 ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
@@ -277,13 +327,14 @@ fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))
     .into();
-    let own = match name {
+    let own: &[_] = match name {
         TRANSACTIONS_TOPIC => {
-            [("compression.type", "uncompressed"), ("unclean.leader.election.enable", "false")]
+            &[("compression.type", "uncompressed"), ("unclean.leader.election.enable", "false")]
         }
-        _ => [("compression.type", "producer"), ("max.message.bytes", MESSAGE_BYTES)],
+        SCHEMAS_TOPIC => &SCHEMAS_TOPIC_SETTINGS,
+        _ => &[("compression.type", "producer"), ("max.message.bytes", MESSAGE_BYTES)],
     };
-    overrides.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    overrides.extend(own.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     Command::CreateTopic(CreateTopic {
         name: TopicName::new(name).expect("the constant is a valid topic name"),
         id: TopicId(id),
@@ -351,6 +402,21 @@ mod tests {
             rack: None,
         };
         run(image, Command::RegisterCoordinator(register));
+    }
+
+    #[test]
+    fn the_registry_is_not_created_while_the_brokers_that_are_down_could_have_all_its_replicas() {
+        let wanted =
+            InternalTopicSpec { name: SCHEMAS_TOPIC, partitions: 1, replication_factor: 2, ..WANTED };
+        assert_eq!(next(&founded_at(SCHEMAS_LEVEL - 1), wanted, true), Next::AwaitLevel);
+        let mut image = founded_at(SCHEMAS_LEVEL);
+        coordinator(&mut image);
+        (0..4).for_each(|id| broker(&mut image, id));
+        for (id, expected) in [(BrokerId(0), Next::Create), (BrokerId(1), Next::AwaitReports)] {
+            let epoch = image.broker(id).unwrap().epoch;
+            run(&mut image, Command::FenceBroker(BrokerRef { id, epoch }));
+            assert_eq!(next(&image, wanted, true), expected);
+        }
     }
 
     #[test]

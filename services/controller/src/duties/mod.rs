@@ -21,7 +21,7 @@ use crate::service::Voters;
 use crate::service::features::founding_level;
 use crate::session_tracker::SessionTracker;
 use crate::sessions::SessionTimeouts;
-use internal_topics::InternalTopic;
+use internal_topics::{InternalTopic, TopicsOnDemand};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +46,7 @@ pub struct Duties {
     reports: Reports,
     voters: Voters,
     recoveries: Recoveries,
-    transactions_topic: InternalTopic,
+    on_demand: TopicsOnDemand,
     config: ControllerConfig,
 }
 
@@ -64,20 +64,10 @@ impl Duties {
         reports: Reports,
         voters: Voters,
         recoveries: Recoveries,
-        transactions_topic: InternalTopic,
+        on_demand: TopicsOnDemand,
         config: ControllerConfig,
     ) -> Duties {
-        Duties {
-            quorum,
-            peers,
-            brokers,
-            coordinators,
-            reports,
-            voters,
-            recoveries,
-            transactions_topic,
-            config,
-        }
+        Duties { quorum, peers, brokers, coordinators, reports, voters, recoveries, on_demand, config }
     }
 
     /// Runs until the controller stops.
@@ -138,7 +128,8 @@ impl Duties {
             fencing::run(&self.coordinators, coordinators),
             unregister_coordinators::run(&self.quorum, self.config.coordinator_forget_after),
             offsets_topic.run(&self.quorum, &self.recoveries, may_have_old_data),
-            self.transactions_topic.run(&self.quorum, &self.recoveries, may_have_old_data),
+            self.on_demand.transactions.run(&self.quorum, &self.recoveries, may_have_old_data),
+            self.on_demand.schemas.run(&self.quorum, &self.recoveries, may_have_old_data),
             addresses::run(&self.quorum, &self.peers, &self.voters),
             unreachable_leaders::run(&self.quorum, &self.reports),
             voter_health::run(&self.quorum, &self.voters),

@@ -3,7 +3,7 @@
 use super::{Features, access, coordinators, hand_over, unexpected};
 use crate::broker_heartbeats::BrokerHeartbeats;
 use crate::coordinator_heartbeats::CoordinatorHeartbeats;
-use crate::duties::internal_topics::InternalTopic;
+use crate::duties::internal_topics::TopicsOnDemand;
 use crate::quorum::{Quorum, no_leader};
 use crate::recovery::Recoveries;
 use crate::reports::Reports;
@@ -46,7 +46,7 @@ pub struct Internal {
     voters: Voters,
     features: Arc<Features>,
     recoveries: Recoveries,
-    transactions_topic: InternalTopic,
+    on_demand: TopicsOnDemand,
     offsets_topic_replication_factor: u32,
     shutdown: Shutdown,
 }
@@ -61,7 +61,7 @@ impl Internal {
         voters: Voters,
         features: Arc<Features>,
         recoveries: Recoveries,
-        transactions_topic: InternalTopic,
+        on_demand: TopicsOnDemand,
         shutdown: Shutdown,
     ) -> Internal {
         Internal {
@@ -73,7 +73,7 @@ impl Internal {
             voters,
             features,
             recoveries,
-            transactions_topic,
+            on_demand,
             offsets_topic_replication_factor: 0,
             shutdown,
         }
@@ -179,8 +179,16 @@ impl Internal {
         &self,
         _: wire::CreateTransactionsTopicRequest,
     ) -> Result<wire::CreateTransactionsTopicResponse, ApiError> {
-        let version = self.transactions_topic.create(&self.quorum).await?;
+        let version = self.on_demand.transactions.create(&self.quorum).await?;
         Ok(wire::CreateTransactionsTopicResponse { metadata_version: version.get() })
+    }
+
+    async fn create_schemas_topic(
+        &self,
+        _: wire::CreateSchemasTopicRequest,
+    ) -> Result<wire::CreateSchemasTopicResponse, ApiError> {
+        let version = self.on_demand.schemas.create(&self.quorum).await?;
+        Ok(wire::CreateSchemasTopicResponse { metadata_version: version.get() })
     }
 
     async fn allocate(
@@ -353,6 +361,15 @@ impl ControllerService for Internal {
     ) -> Result<Response<wire::CreateTransactionsTopicResponse>, Status> {
         routed!(self.router, request, ControllerServiceClient::create_transactions_topic, |r| {
             self.create_transactions_topic(r)
+        })
+    }
+
+    async fn create_schemas_topic(
+        &self,
+        request: Request<wire::CreateSchemasTopicRequest>,
+    ) -> Result<Response<wire::CreateSchemasTopicResponse>, Status> {
+        routed!(self.router, request, ControllerServiceClient::create_schemas_topic, |r| {
+            self.create_schemas_topic(r)
         })
     }
 

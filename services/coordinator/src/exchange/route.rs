@@ -5,6 +5,7 @@ use crate::lag;
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
 use crate::reply_queue::{ReplyQueue, Responder};
+use crate::schemas::SchemaLog;
 use crate::serving::{Groups, HostedShard, not_coordinator};
 use crate::shard::{ClientOfCall, Rules, ShardCall, ShardId};
 use crate::transactions::{IdCall, TransactionCall, TransactionConfig, TransactionShard};
@@ -107,6 +108,10 @@ pub fn dispatch(
                 queue.add_call(id, ShardId::Transactions(shard), call);
                 transactions.entry(shard).or_default().push(Call { id: call, what, responder, until });
             }
+            ParsedCall::OfSchemas(what) => {
+                queue.add_call(id, ShardId::Schemas, call);
+                send::<SchemaLog>(node, PartitionId(0), vec![Call { id: call, what, responder, until }]);
+            }
             // Cancelling a list has no effect.
             ParsedCall::ListGroups(wanted, request) => {
                 queue.add_call(id, ShardId::Groups(PartitionId(-1)), call);
@@ -156,6 +161,7 @@ enum ParsedCall {
     OfShard(PartitionId, ShardCall),
     OfTransaction(TransactionalId, IdCall),
     OfTransactionShard(PartitionId, TransactionCall),
+    OfSchemas(internal::SchemaLogCall),
     ListGroups(Vec<PartitionId>, v1::ListGroupsRequest),
     ListTransactions(Vec<PartitionId>, v1::ListTransactionsRequest),
 }
@@ -232,6 +238,7 @@ fn parse_call(
         WireCall::ListOffsetTransactions(request) => {
             return Ok(ParsedCall::OfShard(PartitionId(request.shard), ShardCall::ListOffsetTransactions));
         }
+        WireCall::SchemaLog(call) => return Ok(ParsedCall::OfSchemas(call)),
         WireCall::FindOutcomes(request) => {
             let what = crate::transactions::parse_open(&request.transactions)?;
             return Ok(ParsedCall::OfTransactionShard(PartitionId(request.shard), what));

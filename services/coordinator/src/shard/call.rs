@@ -34,6 +34,8 @@ pub enum ShardId {
     Groups(PartitionId),
     /// A partition of `__transaction_state`.
     Transactions(PartitionId),
+    /// The partition of `__schemas`.
+    Schemas,
 }
 
 /// The number of a shard's write, starting at 1. 0 means before the first write.

@@ -17,7 +17,7 @@ pub struct Permission {
     /// all.
     #[schemars(length(min = 1, max = 10), inner(length(min = 1, max = 20)))]
     pub operations: Vec<String>,
-    /// The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all
+    /// The resources: a topic, or topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster. NAME* selects all
     /// names that begin with NAME.
     #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 270)))]
     pub resources: Vec<String>,

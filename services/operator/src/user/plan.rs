@@ -143,6 +143,7 @@ fn permission(rule: &AccessRule) -> Permission {
         ResourceType::Topic => "topic:",
         ResourceType::Group => "group:",
         ResourceType::TransactionalId => "transactional-id:",
+        ResourceType::Subject => "subject:",
         ResourceType::Cluster => "cluster",
     };
     let end = if rule.pattern_type == PatternType::Prefixed { "*" } else { "" };
@@ -188,7 +189,7 @@ mod tests {
 
     #[test]
     fn only_what_was_given_is_taken_away() {
-        let all = ["a", "b*", "*", "group:c", "transactional-id:d*", "cluster"];
+        let all = ["a", "b*", "*", "group:c", "transactional-id:d*", "subject:e", "cluster"];
         let plan = decide(&wanted(&all), &Given::default(), false, &UserView::default()).unwrap();
         assert_eq!((plan.add_rules.len(), plan.remove_rules.len()), (6, 0));
         let given = plan.given;

@@ -142,7 +142,7 @@ pub struct AclArgs {
 /// The text about principals and resources in the help of `acl`.
 const ACL_HELP: &str = "PRINCIPAL is a user, or user:NAME, cert:NAME, oidc:SUBJECT, role:NAME, a SPIFFE id, or '*' for everyone who has authenticated.
 OPERATION is read, write, create, delete, alter, describe, describe-configs, alter-configs, operate or all.
-RESOURCE is a topic, or topic:NAME, group:NAME, transactional-id:NAME or cluster. NAME* selects all names that begin with NAME.";
+RESOURCE is a topic, or topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster. NAME* selects all names that begin with NAME.";
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {

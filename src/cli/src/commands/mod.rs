@@ -14,6 +14,7 @@ mod password;
 pub mod produce;
 pub mod profile;
 pub mod queue;
+pub mod schema;
 pub mod serve;
 pub mod topic;
 pub mod transaction;

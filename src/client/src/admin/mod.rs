@@ -6,6 +6,7 @@ mod groups;
 mod offsets;
 mod placement;
 mod queues;
+mod schemas;
 mod topics;
 mod transactions;
 

@@ -69,6 +69,12 @@ impl AccessChange {
         }
     }
 
+    /// Whether the change is about a rule for subjects of the schema registry.
+    pub fn is_for_subjects(&self) -> bool {
+        matches!(self, AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule)
+            if rule.resource_type == super::ResourceType::Subject)
+    }
+
     /// Whether programs below feature level 8 can read the change.
     pub fn is_plain(&self) -> bool {
         let operates = matches!(self, AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule)

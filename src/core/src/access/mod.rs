@@ -60,5 +60,7 @@ pub const MAX_ACCESS_CHANGES: usize = 2_000;
 /// The maximum length of a resource's name in a rule, in bytes. No topic, group or transactional id is
 /// longer.
 pub const MAX_RESOURCE_NAME_LEN: usize = 249;
+/// The most bytes of the name of a subject in the schema registry.
+pub const MAX_SUBJECT_LEN: usize = 512;
 /// The maximum length of a token's label, in bytes.
 pub const MAX_LABEL_LEN: usize = 256;

@@ -108,6 +108,8 @@ pub enum ResourceType {
     TransactionalId,
     /// The cluster, which has no name.
     Cluster,
+    /// A subject of the schema registry.
+    Subject,
 }
 
 /// How the name in a rule selects resources. The Raft log stores the names.
@@ -142,6 +144,11 @@ impl<'a> Resource<'a> {
         Resource { kind: ResourceType::Group, name }
     }
 
+    /// A subject of the schema registry.
+    pub const fn subject(name: &'a str) -> Resource<'a> {
+        Resource { kind: ResourceType::Subject, name }
+    }
+
     /// A transactional id.
     pub const fn transactional_id(name: &'a str) -> Resource<'a> {
         Resource { kind: ResourceType::TransactionalId, name }
@@ -154,6 +161,7 @@ impl fmt::Display for Resource<'_> {
             ResourceType::Topic => write!(f, "topic {:?}", self.name),
             ResourceType::Group => write!(f, "group {:?}", self.name),
             ResourceType::TransactionalId => write!(f, "transactional id {:?}", self.name),
+            ResourceType::Subject => write!(f, "subject {:?}", self.name),
             ResourceType::Cluster => f.write_str("the cluster"),
         }
     }
@@ -207,6 +215,7 @@ impl fmt::Display for AccessRule {
             ResourceType::Topic => "topics",
             ResourceType::Group => "groups",
             ResourceType::TransactionalId => "transactional ids",
+            ResourceType::Subject => "subjects",
             ResourceType::Cluster => "clusters",
         };
         match (self.pattern_type, self.name.as_str()) {

@@ -47,7 +47,7 @@ impl ResourcePattern {
 
 /// The text does not name resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("expected a topic, topic:NAME, group:NAME, transactional-id:NAME or cluster")]
+#[error("expected a topic, topic:NAME, group:NAME, transactional-id:NAME, subject:NAME or cluster")]
 pub struct ResourcePatternError;
 
 impl FromStr for ResourcePattern {
@@ -63,6 +63,7 @@ impl FromStr for ResourcePattern {
             Some(("topic", name)) => (ResourceType::Topic, name),
             Some(("group", name)) => (ResourceType::Group, name),
             Some(("transactional-id", name)) => (ResourceType::TransactionalId, name),
+            Some(("subject", name)) => (ResourceType::Subject, name),
             Some(_) => return Err(ResourcePatternError),
             None => (ResourceType::Topic, text),
         };

@@ -66,6 +66,9 @@ pub const TIER_LEVEL: u16 = 14;
 /// The first feature level with queues.
 pub const QUEUES_LEVEL: u16 = 15;
 
+/// The first feature level with the schema registry.
+pub const SCHEMAS_LEVEL: u16 = 16;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -84,6 +87,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "producer ids differ from those of other clusters, and of a cluster's lost history",
     "topics can keep their old records in an object store",
     "topics can be read as queues",
+    "the schema registry, and access rules for its subjects",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.
@@ -172,6 +176,11 @@ impl Command {
             Command::UnregisterCoordinator(_) | Command::RenewShardLease(_) => 2,
             Command::BeginLeadership(_) | Command::Recovery(_) => 3,
             Command::HandOverPartitions(_) => HAND_OVER_LEVEL,
+            Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
+                if changes.iter().any(AccessChange::is_for_subjects) =>
+            {
+                SCHEMAS_LEVEL
+            }
             Command::ChangeAccess(changes) | Command::RestoreAccess(AccessRestore::Part { changes, .. })
                 if changes.iter().any(AccessChange::is_for_kafka) =>
             {

@@ -1,6 +1,6 @@
 //! The assignment of shards to coordinators.
 //!
-//! Each partition of `__consumer_offsets` and `__transaction_state` is a shard. A shard is leased to one
+//! Each partition of `__consumer_offsets`, `__transaction_state` and `__schemas` is a shard. A shard is leased to one
 //! active coordinator, with an epoch that increases with each change of the owner. The leases change in the
 //! same command that makes the change necessary: a coordinator registers, fails or stops, or a topic is
 //! created. So it is always defined which coordinator serves a group or a transactional id.
@@ -22,9 +22,20 @@ use std::collections::BTreeMap;
 /// [`TRANSACTIONS_LEVEL`] on.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
+/// The internal topic with the schema registry. It has one partition.
+pub const SCHEMAS_TOPIC: &str = "__schemas";
+
+/// The settings of [`SCHEMAS_TOPIC`] that cannot be changed. With other values, it could lose an id and give it again.
+pub const SCHEMAS_TOPIC_SETTINGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("max.message.bytes", "8388608"),
+    ("unclean.leader.election.enable", "false"),
+    ("write.caching", "false"),
+];
+
 /// The internal topics that coordinators serve. The order decides which shards get the next producer ids
 /// first.
-pub const SHARDED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
+pub const SHARDED_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC];
 
 /// Whether the name is reserved for an internal topic. Users cannot create such a topic.
 pub fn is_reserved(topic: &str) -> bool {

@@ -72,6 +72,8 @@ pub(crate) fn authorized_operations(call: &Call, is_wanted: bool, resource: Reso
         ResourceType::Cluster => !matches!(operation, All | Read | Write | Delete),
         ResourceType::Group => matches!(operation, Read | Delete | Describe | DescribeConfigs | AlterConfigs),
         ResourceType::TransactionalId => matches!(operation, Write | Describe),
+        // Kafka's protocol has no such resource.
+        ResourceType::Subject => false,
     };
     let allowed =
         OPERATIONS.into_iter().filter(|(_, one)| exists(*one) && call.operations.may(*one, resource));

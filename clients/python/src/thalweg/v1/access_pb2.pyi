@@ -29,6 +29,7 @@ class ResourceType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RESOURCE_TYPE_GROUP: _ClassVar[ResourceType]
     RESOURCE_TYPE_TRANSACTIONAL_ID: _ClassVar[ResourceType]
     RESOURCE_TYPE_CLUSTER: _ClassVar[ResourceType]
+    RESOURCE_TYPE_SUBJECT: _ClassVar[ResourceType]
 
 class PatternType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -53,6 +54,7 @@ RESOURCE_TYPE_TOPIC: ResourceType
 RESOURCE_TYPE_GROUP: ResourceType
 RESOURCE_TYPE_TRANSACTIONAL_ID: ResourceType
 RESOURCE_TYPE_CLUSTER: ResourceType
+RESOURCE_TYPE_SUBJECT: ResourceType
 PATTERN_TYPE_UNSPECIFIED: PatternType
 PATTERN_TYPE_LITERAL: PatternType
 PATTERN_TYPE_PREFIXED: PatternType

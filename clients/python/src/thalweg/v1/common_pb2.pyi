@@ -73,6 +73,11 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_WRITE_INTERRUPTED: _ClassVar[ErrorCode]
     ERROR_CODE_LOCK_LOST: _ClassVar[ErrorCode]
     ERROR_CODE_WRONG_GROUP_KIND: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_SUBJECT: _ClassVar[ErrorCode]
+    ERROR_CODE_UNKNOWN_SCHEMA: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_SCHEMA: _ClassVar[ErrorCode]
+    ERROR_CODE_INCOMPATIBLE_SCHEMA: _ClassVar[ErrorCode]
+    ERROR_CODE_SCHEMA_IN_USE: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -165,6 +170,11 @@ ERROR_CODE_ACCESS_CHANGED: ErrorCode
 ERROR_CODE_WRITE_INTERRUPTED: ErrorCode
 ERROR_CODE_LOCK_LOST: ErrorCode
 ERROR_CODE_WRONG_GROUP_KIND: ErrorCode
+ERROR_CODE_UNKNOWN_SUBJECT: ErrorCode
+ERROR_CODE_UNKNOWN_SCHEMA: ErrorCode
+ERROR_CODE_INVALID_SCHEMA: ErrorCode
+ERROR_CODE_INCOMPATIBLE_SCHEMA: ErrorCode
+ERROR_CODE_SCHEMA_IN_USE: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression

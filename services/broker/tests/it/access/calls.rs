@@ -4,7 +4,7 @@ use bytes::Bytes;
 use thalweg_core::access::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
-use thalweg_core::access::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use thalweg_core::access::ResourceType::{self, Cluster, Group, Subject, Topic, TransactionalId};
 use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
 use thalweg_proto::v1;
 use tonic_prost::prost::Message;
@@ -350,6 +350,28 @@ pub fn all(name: &str) -> Vec<Call> {
             v1::AddAccessRulesRequest { rules: Vec::new() },
         ),
     ];
+    // The other requests of the registry have the subject in the same field. This one names a version that is not the next.
+    let schema = Some(v1::Schema { text: "\"int\"".to_owned(), ..Default::default() });
+    let register =
+        v1::RegisterSchemaRequest { subject: name(), schema, version: Some(2), ..Default::default() };
+    calls.push(call("SchemaService", "RegisterSchema", &[(Write, Subject)], register));
+    for (method, operation) in [
+        ("FindSchema", Read),
+        ("CheckSchema", Read),
+        ("GetSchemaVersion", Read),
+        ("ListSchemaVersions", Read),
+        ("DescribeSubject", Read),
+        ("DeleteSchemaVersions", Delete),
+        ("ConfigureSubject", AlterConfigs),
+    ] {
+        calls.push(call(
+            "SchemaService",
+            method,
+            &[(operation, Subject)],
+            v1::DescribeSubjectRequest { subject: name() },
+        ));
+    }
+    calls.push(call("SchemaService", "GetSchema", &[], empty()));
     let alter = &[(Alter, Cluster)];
     for method in [
         "CreateToken",

@@ -210,6 +210,13 @@ impl ControllerService for FakeController {
         unsupported()
     }
 
+    async fn create_schemas_topic(
+        &self,
+        _: Request<internal::CreateSchemasTopicRequest>,
+    ) -> Result<Response<internal::CreateSchemasTopicResponse>, Status> {
+        unsupported()
+    }
+
     async fn change_access(
         &self,
         _: Request<internal::ChangeAccessRequest>,

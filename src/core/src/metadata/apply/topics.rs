@@ -12,6 +12,7 @@ use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::metadata::limits::{
     MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, MAX_TOPICS_TO_PURGE, sizes_at,
 };
+use crate::metadata::shards::{SCHEMAS_TOPIC, SCHEMAS_TOPIC_SETTINGS};
 use crate::{ErrorCode, MetadataVersion, TopicId};
 use std::sync::Arc;
 
@@ -103,6 +104,15 @@ pub(super) fn alter_config(
     let config = TopicConfig::resolve(&overrides).map_err(|error| config_refusal(&error, "set"))?;
     if overrides == *before.overrides {
         return Ok(done);
+    }
+    if before.internal
+        && before.name.as_str() == SCHEMAS_TOPIC
+        && let Some((key, _)) =
+            SCHEMAS_TOPIC_SETTINGS.iter().find(|(key, _)| overrides.get(*key) != before.overrides.get(*key))
+    {
+        let message =
+            format!("{key} of {SCHEMAS_TOPIC} cannot be changed, because the registry could lose schemas");
+        return Err(Refusal::field(ErrorCode::PolicyViolation, "set", message));
     }
     let is_in_store =
         |one: &Arc<PartitionImage>| one.tier.as_ref().is_some_and(|tier| tier.may_have_records());

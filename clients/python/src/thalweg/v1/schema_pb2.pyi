@@ -1,0 +1,278 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class SchemaFormat(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SCHEMA_FORMAT_UNSPECIFIED: _ClassVar[SchemaFormat]
+    SCHEMA_FORMAT_AVRO: _ClassVar[SchemaFormat]
+    SCHEMA_FORMAT_PROTOBUF: _ClassVar[SchemaFormat]
+    SCHEMA_FORMAT_JSON: _ClassVar[SchemaFormat]
+
+class Compatibility(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    COMPATIBILITY_UNSPECIFIED: _ClassVar[Compatibility]
+    COMPATIBILITY_NONE: _ClassVar[Compatibility]
+    COMPATIBILITY_BACKWARD: _ClassVar[Compatibility]
+    COMPATIBILITY_BACKWARD_TRANSITIVE: _ClassVar[Compatibility]
+    COMPATIBILITY_FORWARD: _ClassVar[Compatibility]
+    COMPATIBILITY_FORWARD_TRANSITIVE: _ClassVar[Compatibility]
+    COMPATIBILITY_FULL: _ClassVar[Compatibility]
+    COMPATIBILITY_FULL_TRANSITIVE: _ClassVar[Compatibility]
+
+class SubjectMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SUBJECT_MODE_UNSPECIFIED: _ClassVar[SubjectMode]
+    SUBJECT_MODE_READWRITE: _ClassVar[SubjectMode]
+    SUBJECT_MODE_READONLY: _ClassVar[SubjectMode]
+    SUBJECT_MODE_READONLY_OVERRIDE: _ClassVar[SubjectMode]
+    SUBJECT_MODE_IMPORT: _ClassVar[SubjectMode]
+SCHEMA_FORMAT_UNSPECIFIED: SchemaFormat
+SCHEMA_FORMAT_AVRO: SchemaFormat
+SCHEMA_FORMAT_PROTOBUF: SchemaFormat
+SCHEMA_FORMAT_JSON: SchemaFormat
+COMPATIBILITY_UNSPECIFIED: Compatibility
+COMPATIBILITY_NONE: Compatibility
+COMPATIBILITY_BACKWARD: Compatibility
+COMPATIBILITY_BACKWARD_TRANSITIVE: Compatibility
+COMPATIBILITY_FORWARD: Compatibility
+COMPATIBILITY_FORWARD_TRANSITIVE: Compatibility
+COMPATIBILITY_FULL: Compatibility
+COMPATIBILITY_FULL_TRANSITIVE: Compatibility
+SUBJECT_MODE_UNSPECIFIED: SubjectMode
+SUBJECT_MODE_READWRITE: SubjectMode
+SUBJECT_MODE_READONLY: SubjectMode
+SUBJECT_MODE_READONLY_OVERRIDE: SubjectMode
+SUBJECT_MODE_IMPORT: SubjectMode
+
+class Schema(_message.Message):
+    __slots__ = ("format", "text", "references", "metadata", "rule_set")
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    RULE_SET_FIELD_NUMBER: _ClassVar[int]
+    format: SchemaFormat
+    text: str
+    references: _containers.RepeatedCompositeFieldContainer[SchemaReference]
+    metadata: str
+    rule_set: str
+    def __init__(self, format: _Optional[_Union[SchemaFormat, str]] = ..., text: _Optional[str] = ..., references: _Optional[_Iterable[_Union[SchemaReference, _Mapping]]] = ..., metadata: _Optional[str] = ..., rule_set: _Optional[str] = ...) -> None: ...
+
+class SchemaReference(_message.Message):
+    __slots__ = ("name", "subject", "version")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    subject: str
+    version: int
+    def __init__(self, name: _Optional[str] = ..., subject: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+
+class SchemaVersion(_message.Message):
+    __slots__ = ("subject", "version", "id", "guid", "schema", "is_deleted")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    GUID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    IS_DELETED_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    version: int
+    id: int
+    guid: str
+    schema: Schema
+    is_deleted: bool
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., id: _Optional[int] = ..., guid: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., is_deleted: bool = ...) -> None: ...
+
+class SubjectSettings(_message.Message):
+    __slots__ = ("compatibility", "normalize", "mode")
+    COMPATIBILITY_FIELD_NUMBER: _ClassVar[int]
+    NORMALIZE_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    compatibility: Compatibility
+    normalize: bool
+    mode: SubjectMode
+    def __init__(self, compatibility: _Optional[_Union[Compatibility, str]] = ..., normalize: bool = ..., mode: _Optional[_Union[SubjectMode, str]] = ...) -> None: ...
+
+class RegisterSchemaRequest(_message.Message):
+    __slots__ = ("subject", "schema", "normalize", "id", "version", "guid")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    NORMALIZE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    GUID_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    schema: Schema
+    normalize: bool
+    id: int
+    version: int
+    guid: str
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., normalize: bool = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., guid: _Optional[str] = ...) -> None: ...
+
+class RegisterSchemaResponse(_message.Message):
+    __slots__ = ("version", "is_new")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    IS_NEW_FIELD_NUMBER: _ClassVar[int]
+    version: SchemaVersion
+    is_new: bool
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., is_new: bool = ...) -> None: ...
+
+class FindSchemaRequest(_message.Message):
+    __slots__ = ("subject", "schema", "include_deleted", "as_descriptor")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_DELETED_FIELD_NUMBER: _ClassVar[int]
+    AS_DESCRIPTOR_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    schema: Schema
+    include_deleted: bool
+    as_descriptor: bool
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., include_deleted: bool = ..., as_descriptor: bool = ...) -> None: ...
+
+class FindSchemaResponse(_message.Message):
+    __slots__ = ("version",)
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    version: SchemaVersion
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ...) -> None: ...
+
+class CheckSchemaRequest(_message.Message):
+    __slots__ = ("subject", "schema", "version")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    schema: Schema
+    version: int
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., version: _Optional[int] = ...) -> None: ...
+
+class CheckSchemaResponse(_message.Message):
+    __slots__ = ("problems",)
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    problems: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, problems: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class GetSchemaRequest(_message.Message):
+    __slots__ = ("id", "guid", "as_descriptor")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    GUID_FIELD_NUMBER: _ClassVar[int]
+    AS_DESCRIPTOR_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    guid: str
+    as_descriptor: bool
+    def __init__(self, id: _Optional[int] = ..., guid: _Optional[str] = ..., as_descriptor: bool = ...) -> None: ...
+
+class GetSchemaResponse(_message.Message):
+    __slots__ = ("id", "guid", "schema")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    GUID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    guid: str
+    schema: Schema
+    def __init__(self, id: _Optional[int] = ..., guid: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ...) -> None: ...
+
+class GetSchemaVersionRequest(_message.Message):
+    __slots__ = ("subject", "version", "include_deleted", "as_descriptor", "with_referenced_by")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_DELETED_FIELD_NUMBER: _ClassVar[int]
+    AS_DESCRIPTOR_FIELD_NUMBER: _ClassVar[int]
+    WITH_REFERENCED_BY_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    version: int
+    include_deleted: bool
+    as_descriptor: bool
+    with_referenced_by: bool
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., include_deleted: bool = ..., as_descriptor: bool = ..., with_referenced_by: bool = ...) -> None: ...
+
+class GetSchemaVersionResponse(_message.Message):
+    __slots__ = ("version", "referenced_by")
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    REFERENCED_BY_FIELD_NUMBER: _ClassVar[int]
+    version: SchemaVersion
+    referenced_by: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., referenced_by: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ListSchemaVersionsRequest(_message.Message):
+    __slots__ = ("subject", "subject_prefix", "id", "include_deleted", "latest_only", "with_schemas", "after_subject", "after_version")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_DELETED_FIELD_NUMBER: _ClassVar[int]
+    LATEST_ONLY_FIELD_NUMBER: _ClassVar[int]
+    WITH_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
+    AFTER_SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    AFTER_VERSION_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    subject_prefix: str
+    id: int
+    include_deleted: bool
+    latest_only: bool
+    with_schemas: bool
+    after_subject: str
+    after_version: int
+    def __init__(self, subject: _Optional[str] = ..., subject_prefix: _Optional[str] = ..., id: _Optional[int] = ..., include_deleted: bool = ..., latest_only: bool = ..., with_schemas: bool = ..., after_subject: _Optional[str] = ..., after_version: _Optional[int] = ...) -> None: ...
+
+class ListSchemaVersionsResponse(_message.Message):
+    __slots__ = ("versions", "has_more")
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    versions: _containers.RepeatedCompositeFieldContainer[SchemaVersion]
+    has_more: bool
+    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+
+class DeleteSchemaVersionsRequest(_message.Message):
+    __slots__ = ("subject", "version", "permanent")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    PERMANENT_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    version: int
+    permanent: bool
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., permanent: bool = ...) -> None: ...
+
+class DeleteSchemaVersionsResponse(_message.Message):
+    __slots__ = ("versions",)
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    versions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, versions: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class DescribeSubjectRequest(_message.Message):
+    __slots__ = ("subject",)
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    def __init__(self, subject: _Optional[str] = ...) -> None: ...
+
+class DescribeSubjectResponse(_message.Message):
+    __slots__ = ("own", "effective")
+    OWN_FIELD_NUMBER: _ClassVar[int]
+    EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
+    own: SubjectSettings
+    effective: SubjectSettings
+    def __init__(self, own: _Optional[_Union[SubjectSettings, _Mapping]] = ..., effective: _Optional[_Union[SubjectSettings, _Mapping]] = ...) -> None: ...
+
+class ConfigureSubjectRequest(_message.Message):
+    __slots__ = ("subject", "set", "unset", "force")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SET_FIELD_NUMBER: _ClassVar[int]
+    UNSET_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    set: SubjectSettings
+    unset: _containers.RepeatedScalarFieldContainer[str]
+    force: bool
+    def __init__(self, subject: _Optional[str] = ..., set: _Optional[_Union[SubjectSettings, _Mapping]] = ..., unset: _Optional[_Iterable[str]] = ..., force: bool = ...) -> None: ...
+
+class ConfigureSubjectResponse(_message.Message):
+    __slots__ = ("before", "after")
+    BEFORE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    before: DescribeSubjectResponse
+    after: DescribeSubjectResponse
+    def __init__(self, before: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ..., after: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ...) -> None: ...

@@ -1,0 +1,224 @@
+//! [`Replica`]: this broker's copy of the registry. It follows the owner of `__schemas`, and writes through it.
+
+use crate::access::Caller;
+use crate::coordinator::call::attempt;
+use crate::coordinator::{Coordinators, Repeat, Subject, unexpected_reply};
+use crate::local::Local;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use thalweg_core::metadata::features::SCHEMAS_LEVEL;
+use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
+use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::group_call::Call;
+use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
+use thalweg_schema::Registry;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// How long the copy serves schemas by id before it asks for changes.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+/// How long a read by id waits for these changes.
+const REFRESH_WAIT: Duration = Duration::from_millis(200);
+/// How long the creation of the topic may take.
+const CREATE_WAIT: Duration = Duration::from_secs(20);
+
+/// A state of the registry, and its position at the owner. Without a position, the topic does not exist.
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    /// The state.
+    pub registry: Registry,
+    position: Option<SchemaLogPosition>,
+}
+
+/// The result of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Written {
+    /// The records are durable.
+    Yes,
+    /// The registry has changed meanwhile, and nothing was written.
+    No,
+    /// The registry has changed meanwhile, perhaps by an earlier attempt of this write.
+    Perhaps,
+}
+
+#[derive(Default)]
+struct State {
+    snapshot: Arc<Snapshot>,
+    /// The pages so far of a read that is not complete. The next read goes on from there.
+    partial: Option<Snapshot>,
+    /// The numbers of the last read with a proof that has begun, and of the last one that has succeeded.
+    proofs: (u64, u64),
+    /// When a read by id asks for changes again.
+    refresh_at: Option<Instant>,
+}
+
+/// The copy. It is empty until it is first used.
+pub struct Replica {
+    local: Arc<Local>,
+    coordinators: Arc<Coordinators>,
+    state: Mutex<State>,
+    /// One call at a time reads changes. Those that wait share the next read.
+    reading: Semaphore,
+}
+
+impl Replica {
+    /// An empty copy.
+    pub fn new(local: Arc<Local>, coordinators: Arc<Coordinators>) -> Replica {
+        Replica { local, coordinators, state: Mutex::default(), reading: Semaphore::new(1) }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // The state is valid after each step, so a poisoned lock can be used.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A state that may lack the changes of the last second, or all since the owner has last answered.
+    pub async fn recent(&self, caller: &Caller) -> Arc<Snapshot> {
+        let now = Instant::now();
+        let is_due = self.state().refresh_at.take_if(|at| *at <= now).is_some();
+        if is_due {
+            self.state().refresh_at = Some(now + FRESH_FOR);
+            if let Ok(_reading) = self.reading.try_acquire() {
+                let _ = timeout(REFRESH_WAIT, self.read(caller, false)).await;
+            }
+        }
+        Arc::clone(&self.state().snapshot)
+    }
+
+    /// A state with all changes that were answered before this call.
+    pub async fn current(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+        let needed = self.state().proofs.0 + 1;
+        let late = |_| {
+            ApiError::new(
+                ErrorCode::CoordinatorNotAvailable,
+                "the registry's coordinator does not answer in time; retry",
+            )
+        };
+        let _reading = timeout_at(caller.until(), self.reading.acquire()).await.map_err(late)?;
+        if self.state().proofs.1 < needed {
+            self.state().proofs.0 += 1;
+            self.read(caller, true).await?;
+            let mut state = self.state();
+            (state.proofs.1, state.refresh_at) = (state.proofs.0, Some(Instant::now() + FRESH_FOR));
+        }
+        Ok(Arc::clone(&self.state().snapshot))
+    }
+
+    /// Reads the changes from the owner.
+    async fn read(&self, caller: &Caller, needs_proof: bool) -> Result<(), ApiError> {
+        let partial = self.state().partial.clone();
+        let mut snapshot = partial.unwrap_or_else(|| Snapshot::clone(&self.state().snapshot));
+        let Some(shard) = self.shard(snapshot.position.is_some()).await? else { return Ok(()) };
+        loop {
+            let call = SchemaLogCall { position: snapshot.position, records: Vec::new(), needs_proof };
+            let (page, _) = self.ask(caller, &shard, call).await?;
+            if snapshot.position.map(|own| own.generation) != page.position.map(|new| new.generation) {
+                snapshot = Snapshot::default();
+            }
+            page.records.iter().try_for_each(|record| snapshot.registry.apply(record))?;
+            snapshot.position = page.position;
+            self.state().partial = page.has_more.then(|| snapshot.clone());
+            if !page.has_more {
+                self.publish(snapshot, true);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Replaces the copy, unless it is newer. Only a read can tell that another generation is newer.
+    fn publish(&self, snapshot: Snapshot, is_read: bool) {
+        let mut state = self.state();
+        let is_newer = match state.snapshot.position.zip(snapshot.position) {
+            Some((own, new)) if own.generation == new.generation => own.sequence < new.sequence,
+            _ => is_read,
+        };
+        if is_newer {
+            state.snapshot = Arc::new(snapshot);
+        }
+    }
+
+    /// Writes records if the registry is still in the state `base`. Creates the topic if necessary.
+    pub async fn write(
+        &self,
+        caller: &Caller,
+        base: &Snapshot,
+        records: Vec<SchemaRecord>,
+    ) -> Result<Written, ApiError> {
+        let Some(shard) = self.shard(base.position.is_some()).await?.filter(|_| base.position.is_some())
+        else {
+            let until = caller.cap(Instant::now() + CREATE_WAIT);
+            let version = self.local.controller.create_schemas_topic(until - Instant::now()).await?;
+            self.local.wait_applied(version.get(), until).await?;
+            return Ok(Written::No);
+        };
+        let mut registry = base.registry.clone();
+        records.iter().try_for_each(|record| registry.apply(record))?;
+        let call = SchemaLogCall { position: base.position, records, needs_proof: false };
+        Ok(match self.ask(caller, &shard, call).await? {
+            (SchemaLogReply { is_written: true, position, .. }, _) => {
+                self.publish(Snapshot { registry, position }, false);
+                Written::Yes
+            }
+            (_, true) => Written::Perhaps,
+            (_, false) => Written::No,
+        })
+    }
+
+    /// Also returns whether an earlier attempt may have been executed.
+    async fn ask(
+        &self,
+        caller: &Caller,
+        shard: &TopicPartition,
+        call: SchemaLogCall,
+    ) -> Result<(SchemaLogReply, bool), ApiError> {
+        let is_write = !call.records.is_empty();
+        match attempt(&self.coordinators, caller, Subject::Shard(shard), Call::SchemaLog(call), Repeat::Safe)
+            .await
+        {
+            Ok(((Reply::SchemaLog(reply), _), may_have_run)) => Ok((reply, may_have_run)),
+            Ok(_) => Err(unexpected_reply()),
+            Err((error, true)) if is_write => Err(unknown_outcome(&error)),
+            Err((error, _)) => Err(error),
+        }
+    }
+
+    /// The partition of the registry. `None` if there is certainly none. `was_seen`: this broker has read it before.
+    async fn shard(&self, was_seen: bool) -> Result<Option<TopicPartition>, ApiError> {
+        let engine = &self.local.engine;
+        let find = || {
+            let image = engine.metadata.image();
+            let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal)?;
+            Some(TopicPartition::new(topic.name.clone(), PartitionId(0)))
+        };
+        // Another broker may have created it a moment ago.
+        let is_confirmed = find().is_some() || self.local.wait_for_current_metadata().await;
+        let (found, image) = (find(), engine.metadata.snapshot());
+        if (1..SCHEMAS_LEVEL).contains(&image.feature_level()) {
+            let message = format!(
+                "schemas need feature level {SCHEMAS_LEVEL}; raise it with: thalweg cluster features upgrade"
+            );
+            return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
+        }
+        let is_set_aside = || {
+            engine.replicas.logs().set_aside().iter().any(|log| log.partition.topic.as_str() == SCHEMAS_TOPIC)
+        };
+        let why = match found {
+            None if !is_confirmed => "the controllers do not tell whether the registry exists; retry",
+            None if was_seen || is_set_aside() => {
+                "the controllers have lost the registry's topic, and it is not restored yet; see: thalweg cluster set-aside list"
+            }
+            found => return Ok(found),
+        };
+        Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, why))
+    }
+}
+
+/// The error for a change that may have happened.
+pub fn unknown_outcome(cause: &ApiError) -> ApiError {
+    ApiError::new(
+        ErrorCode::RequestTimedOut,
+        format!("the change may or may not have happened: {}", cause.message),
+    )
+}

@@ -1,0 +1,42 @@
+//! The schema registry.
+
+use super::Admin;
+use crate::client::MAX_CONTROL_MESSAGE;
+use crate::proto::schema_service_client::SchemaServiceClient;
+use crate::{ClientError, proto};
+
+/// Defines a method of [`Admin`] for each call of `SchemaService`.
+macro_rules! calls {
+    ($($(#[$doc:meta])* $name:ident($Request:ident) -> $Answer:ident;)+) => {
+        impl Admin {
+            $(
+                $(#[$doc])*
+                pub async fn $name(&self, request: &proto::$Request) -> Result<proto::$Answer, ClientError> {
+                    let schemas = |channel| SchemaServiceClient::new(channel).max_decoding_message_size(MAX_CONTROL_MESSAGE);
+                    self.client.call(|channel| async move { schemas(channel).$name(request.clone()).await }).await
+                }
+            )+
+        }
+    };
+}
+
+calls! {
+    /// Adds a schema to a subject, unless the subject has it. Fails with `INCOMPATIBLE_SCHEMA` if its level forbids that.
+    register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
+    /// Finds the version of a subject that has a schema.
+    find_schema(FindSchemaRequest) -> FindSchemaResponse;
+    /// Tells why a schema is not compatible with a subject.
+    check_schema(CheckSchemaRequest) -> CheckSchemaResponse;
+    /// Returns the schema with an id or a GUID.
+    get_schema(GetSchemaRequest) -> GetSchemaResponse;
+    /// Returns one version of a subject.
+    get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
+    /// Lists one page of versions.
+    list_schema_versions(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse;
+    /// Deletes one or all versions of a subject.
+    delete_schema_versions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse;
+    /// Returns the settings of a subject, or of the registry.
+    describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
+    /// Changes the settings of a subject, or of the registry.
+    configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse;
+}

@@ -1,0 +1,103 @@
+//! [`Parsed`]: a checked schema of any format.
+
+use crate::compare::{Budget, Problems};
+use crate::{avro, json, protobuf};
+use thalweg_proto::ApiError;
+use thalweg_proto::v1::SchemaFormat;
+
+/// A schema that another one uses.
+#[derive(Debug, Clone, Copy)]
+pub struct Referenced<'a> {
+    /// The name by which it is used.
+    pub name: &'a str,
+    /// Its text.
+    pub text: &'a str,
+}
+
+/// The forms in which a schema is stored and recognised.
+#[derive(Debug)]
+pub(crate) struct Forms {
+    /// The text to store.
+    pub(crate) stored: String,
+    /// The text in a fixed layout.
+    pub(crate) exact: String,
+    /// The text to store if the request asks for the normal form.
+    pub(crate) normal: String,
+    /// Only for Avro: the normal form with its references written out.
+    pub(crate) inlined: Option<String>,
+    /// Whether the text was generated from code, which loses the order of the source.
+    pub(crate) is_generated: bool,
+}
+
+#[derive(Debug)]
+enum Types {
+    Avro(avro::Types),
+    Protobuf(prost_reflect::FileDescriptor),
+    Json(json::Types),
+}
+
+/// A schema that is valid, with all that it uses.
+#[derive(Debug)]
+pub struct Parsed {
+    types: Types,
+    pub(crate) forms: Forms,
+}
+
+impl Parsed {
+    /// Parses a schema. `referenced` has all schemas that it uses, also through others. Of two with the same name, the
+    /// first one counts.
+    ///
+    /// Errors: `INVALID_SCHEMA`.
+    pub fn new(format: SchemaFormat, text: &str, referenced: &[Referenced<'_>]) -> Result<Parsed, ApiError> {
+        fn without_mark(text: &str) -> &str {
+            text.trim_start_matches('\u{feff}')
+        }
+        let text = without_mark(text);
+        let referenced =
+            Vec::from_iter(referenced.iter().map(|one| Referenced { text: without_mark(one.text), ..*one }));
+        if text.trim().is_empty() {
+            return Err(crate::invalid("the schema is empty"));
+        }
+        let (types, forms) = match format {
+            SchemaFormat::Unspecified | SchemaFormat::Avro => {
+                avro::parse(text, &referenced).map(|(types, forms)| (Types::Avro(types), forms))?
+            }
+            SchemaFormat::Protobuf => {
+                protobuf::parse(text, &referenced).map(|(file, forms)| (Types::Protobuf(file), forms))?
+            }
+            SchemaFormat::Json => {
+                json::parse(text, &referenced).map(|(types, forms)| (Types::Json(types), forms))?
+            }
+        };
+        Ok(Parsed { types, forms })
+    }
+
+    /// The text that the registry stores.
+    pub fn text(&self) -> &str {
+        &self.forms.stored
+    }
+
+    /// The first reasons why a reader with this schema cannot read the data of `writer`. Empty if it can.
+    ///
+    /// Errors: `INVALID_SCHEMA` if the comparison takes too many steps.
+    pub fn problems_reading(&self, writer: &Parsed) -> Result<Vec<String>, ApiError> {
+        Ok(self.compare(writer, &mut Budget::default())?.0.iter().map(ToString::to_string).collect())
+    }
+
+    pub(crate) fn compare(&self, writer: &Parsed, budget: &mut Budget) -> Result<Problems, ApiError> {
+        match (&self.types, &writer.types) {
+            (Types::Avro(reader), Types::Avro(writer)) => avro::compare(reader, writer, budget),
+            (Types::Protobuf(reader), Types::Protobuf(writer)) => protobuf::compare(reader, writer, budget),
+            (Types::Json(reader), Types::Json(writer)) => json::compare(reader, writer, budget),
+            _ => Ok(Problems::of(format_args!("the schemas have different formats"))),
+        }
+    }
+
+    /// A Protobuf schema as a `FileDescriptorProto` in base64.
+    pub fn descriptor(&self) -> Option<String> {
+        match &self.types {
+            Types::Protobuf(file) => Some(protobuf::descriptor(file)),
+            Types::Avro(_) | Types::Json(_) => None,
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! [`Candidate`]: the schema of a request, with its references and its identity.
+
+use super::{LATEST, Registry, Rights, VersionKey};
+use crate::compare::Budget;
+use crate::parsed::{Parsed, Referenced};
+use crate::{MAX_SCHEMA_BYTES, invalid, json_text};
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use prost::Message;
+use std::collections::HashSet;
+use thalweg_core::ErrorCode;
+use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
+use thalweg_proto::{ApiError, v1};
+
+/// The most references of one schema.
+const MAX_REFERENCES: usize = 100;
+/// The most levels of references.
+const MAX_REFERENCE_DEPTH: usize = 32;
+/// The most schemas that one uses, also through others.
+const MAX_USED: usize = 500;
+/// The most bytes of a schema and all that it uses.
+const MAX_BYTES_WITH_REFERENCES: usize = 8 << 20;
+
+/// Checks the size of a request's schema.
+///
+/// Errors: `MESSAGE_TOO_LARGE`.
+pub fn check_size(schema: Option<&v1::Schema>) -> Result<(), ApiError> {
+    match schema.map_or(0, Message::encoded_len) {
+        0..=MAX_SCHEMA_BYTES => Ok(()),
+        bytes => {
+            let message = format!("the schema has {bytes} bytes, and at most {MAX_SCHEMA_BYTES} are allowed");
+            Err(ApiError::new(ErrorCode::MessageTooLarge, message).with_field("schema"))
+        }
+    }
+}
+
+pub(super) struct Candidate {
+    /// The schema as it was sent, with a known format, numbers in its references, and normal metadata and rules.
+    pub(super) schema: v1::Schema,
+    pub(super) parsed: Parsed,
+    pub(super) fingerprint: Bytes,
+    pub(super) normal_fingerprint: Bytes,
+}
+
+impl Candidate {
+    /// Changes the text and the order of the references to the normal form.
+    pub(super) fn normalize(&mut self) {
+        self.schema.references = in_order(&self.schema.references);
+        self.parsed.forms.stored.clone_from(&self.parsed.forms.normal);
+        self.fingerprint =
+            fingerprint(&self.schema, &self.parsed.forms.normal, self.schema.references.clone());
+    }
+
+    /// Whether a stored schema is this one. If this one has no metadata or no rules, these do not count.
+    pub(super) fn is(&self, stored: &StoredSchema, by_normal_form: bool) -> bool {
+        let is_text = stored.fingerprint == self.fingerprint
+            || (by_normal_form && stored.normal_fingerprint == self.normal_fingerprint);
+        let fits = |own: &String, other: &String| own.is_empty() || own == other;
+        is_text
+            && stored.schema.as_ref().is_some_and(|other| {
+                fits(&self.schema.metadata, &other.metadata) && fits(&self.schema.rule_set, &other.rule_set)
+            })
+    }
+
+    /// The form to store with this text.
+    pub(super) fn to_stored(&self, text: &str) -> StoredSchema {
+        let schema = v1::Schema { text: text.to_owned(), ..self.schema.clone() };
+        let mut hash = Md5::new_with_prefix(text);
+        for reference in &schema.references {
+            hash.update(
+                [reference.name.as_bytes(), reference.subject.as_bytes(), &reference.version.to_be_bytes()]
+                    .concat(),
+            );
+        }
+        let hash = hash.chain_update(&schema.metadata).chain_update(&schema.rule_set).finalize();
+        let digits = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+        StoredSchema {
+            schema: Some(schema),
+            guid: [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-"),
+            fingerprint: self.fingerprint.clone(),
+            normal_fingerprint: self.normal_fingerprint.clone(),
+        }
+    }
+}
+
+fn in_order(references: &[v1::SchemaReference]) -> Vec<v1::SchemaReference> {
+    let mut references = references.to_vec();
+    references.sort_by(|one, other| {
+        (&one.name, &one.subject, one.version).cmp(&(&other.name, &other.subject, other.version))
+    });
+    references.dedup();
+    references
+}
+
+fn fingerprint(schema: &v1::Schema, text: &str, references: Vec<v1::SchemaReference>) -> Bytes {
+    let content =
+        v1::Schema { format: schema.format, text: text.to_owned(), references, ..Default::default() };
+    Bytes::copy_from_slice(ring::digest::digest(&ring::digest::SHA256, &content.encode_to_vec()).as_ref())
+}
+
+/// A JSON object with its keys in order, or the empty text.
+fn normal_object(text: &str, name: &str) -> Result<String, ApiError> {
+    match serde_json::from_str(text) {
+        _ if text.is_empty() => Ok(String::new()),
+        Ok(object @ serde_json::Value::Object(_)) => Ok(json_text::sorted(object).to_string()),
+        _ => Err(invalid(format!("{name} must be a JSON object"))),
+    }
+}
+
+impl Registry {
+    /// Checks the schema of a request. The caller must be able to read its references.
+    pub(super) fn candidate(
+        &self,
+        schema: Option<&v1::Schema>,
+        rights: &dyn Rights,
+    ) -> Result<Candidate, ApiError> {
+        check_size(schema)?;
+        let mut schema = schema.cloned().unwrap_or_default();
+        match v1::SchemaFormat::try_from(schema.format) {
+            Ok(v1::SchemaFormat::Unspecified) => schema.set_format(v1::SchemaFormat::Avro),
+            Ok(_) => {}
+            Err(_) => return Err(invalid("the format must be Avro, Protobuf or JSON Schema")),
+        }
+        if schema.references.len() > MAX_REFERENCES {
+            return Err(invalid(format!("a schema has at most {MAX_REFERENCES} references")));
+        }
+        for reference in &mut schema.references {
+            super::check_subject(&reference.subject)
+                .map_err(|error| invalid(format!("reference {:?}: {}", reference.name, error.message)))?;
+            let found = self
+                .version(&reference.subject, reference.version, reference.version != LATEST)
+                .map(|(key, _)| key);
+            self.check_read(&reference.subject, found, rights)?;
+            if found.is_none() && reference.version == LATEST {
+                return Err(invalid(format!(
+                    "reference {:?}: there is no subject {:?}; register it first",
+                    reference.name, reference.subject
+                )));
+            }
+            reference.version = found.map_or(reference.version, |key| key.1);
+        }
+        (schema.metadata, schema.rule_set) = (
+            normal_object(&schema.metadata, "the metadata")?,
+            normal_object(&schema.rule_set, "the rule set")?,
+        );
+        let parsed = self.parse(&schema, &mut Budget::default())?;
+        let normal_fingerprint = match &parsed.forms.inlined {
+            Some(inlined) => fingerprint(&schema, inlined, Vec::new()),
+            None => fingerprint(&schema, &parsed.forms.normal, in_order(&schema.references)),
+        };
+        let fingerprint = fingerprint(&schema, &parsed.forms.exact, schema.references.clone());
+        Ok(Candidate { schema, parsed, fingerprint, normal_fingerprint })
+    }
+
+    /// Parses a schema with all that it uses.
+    pub(super) fn parse(&self, schema: &v1::Schema, budget: &mut Budget) -> Result<Parsed, ApiError> {
+        let (mut used, mut seen, mut bytes) = (Vec::new(), HashSet::new(), schema.text.len());
+        let mut level = Vec::from_iter(&schema.references);
+        for _ in 0..MAX_REFERENCE_DEPTH {
+            for reference @ v1::SchemaReference { name, subject, version } in std::mem::take(&mut level) {
+                let found = self.versions.get(&(subject.as_str().into(), *version));
+                let Some(other) = found.and_then(|version| self.schemas.get(&version.id)?.schema.as_ref())
+                else {
+                    return Err(invalid(format!(
+                        "reference {name:?}: subject {subject:?} has no version {version}"
+                    )));
+                };
+                if other.format != schema.format {
+                    return Err(invalid(format!(
+                        "reference {name:?}: subject {subject:?} has another format"
+                    )));
+                }
+                if seen.insert(reference) {
+                    used.push(Referenced { name, text: &other.text });
+                    level.extend(&other.references);
+                    bytes += other.text.len();
+                }
+                if bytes > MAX_BYTES_WITH_REFERENCES || used.len() > MAX_USED {
+                    let most = MAX_BYTES_WITH_REFERENCES >> 20;
+                    return Err(invalid(format!(
+                        "a schema can use at most {MAX_USED} others, and have {most} MiB with them"
+                    )));
+                }
+            }
+        }
+        if !level.is_empty() {
+            return Err(invalid(format!("references have at most {MAX_REFERENCE_DEPTH} levels")));
+        }
+        budget.spend(bytes / 2)?;
+        Parsed::new(schema.format(), &schema.text, &used)
+    }
+
+    /// The latest version of a subject with this schema. One with the same text comes before one with the same normal form.
+    pub(super) fn find(
+        &self,
+        subject: &str,
+        candidate: &Candidate,
+        with_deleted: bool,
+        by_normal_form: impl Fn(&StoredSchema) -> bool,
+    ) -> Option<(&VersionKey, &StoredSchemaVersion)> {
+        let search = |with_deleted, is_loose: bool| {
+            self.versions_of(subject, with_deleted).rfind(|(_, version)| {
+                self.schemas
+                    .get(&version.id)
+                    .is_some_and(|stored| candidate.is(stored, is_loose && by_normal_form(stored)))
+            })
+        };
+        let both = |with_deleted| search(with_deleted, false).or_else(|| search(with_deleted, true));
+        both(false).or_else(|| with_deleted.then(|| both(true)).flatten())
+    }
+}

@@ -1,0 +1,218 @@
+//! [`Registry`]: all schemas, versions and settings.
+
+mod candidate;
+mod delete;
+mod read;
+mod records;
+mod register;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+pub use candidate::check_size;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+use std::collections::HashSet;
+use std::sync::Arc;
+use thalweg_core::ErrorCode;
+use thalweg_core::access::{MAX_SUBJECT_LEN, Operation};
+use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
+use thalweg_proto::{ApiError, v1};
+
+/// The most bytes of all records.
+const MAX_BYTES: usize = 256 << 20;
+/// In a request: the latest version.
+const LATEST: i32 = -1;
+
+/// A subject, and the number of one of its versions.
+type VersionKey = (Arc<str>, i32);
+
+/// The rights of a caller.
+pub trait Rights {
+    /// Whether the caller may read a subject.
+    fn may_read(&self, subject: &str) -> bool;
+
+    /// Checks that the caller may do this with a subject.
+    ///
+    /// Errors: `PERMISSION_DENIED`.
+    fn check(&self, operation: Operation, subject: &str) -> Result<(), ApiError>;
+}
+
+/// The result of a request that may change the registry.
+#[derive(Debug)]
+pub struct Change<T> {
+    /// The records to write, if the registry has not changed meanwhile. Each prefix of them gives a valid state.
+    pub records: Vec<SchemaRecord>,
+    /// The answer, once they are durable.
+    pub answer: T,
+}
+
+/// One state of the registry. A clone is cheap. Only [`apply`](Registry::apply) changes it.
+#[derive(Debug, Clone, Default)]
+pub struct Registry {
+    schemas: OrdMap<i32, Arc<StoredSchema>>,
+    versions: OrdMap<VersionKey, StoredSchemaVersion>,
+    /// The empty name has the settings of the registry.
+    settings: OrdMap<Arc<str>, v1::SubjectSettings>,
+    /// It stays when its schema is deleted, so that no id is given twice.
+    highest_id: i32,
+    by_fingerprint: OrdSet<(Bytes, i32)>,
+    by_guid: OrdSet<(String, i32)>,
+    /// The versions of each id.
+    by_id: OrdSet<(i32, VersionKey)>,
+    /// For each version: the ids of the schemas with a reference to it.
+    referrers: OrdSet<(VersionKey, i32)>,
+    /// The approximate memory.
+    bytes: usize,
+}
+
+/// Checks the name of a subject.
+///
+/// Errors: `INVALID_REQUEST`.
+pub fn check_subject(subject: &str) -> Result<(), ApiError> {
+    let why = if subject.is_empty() || subject.len() > MAX_SUBJECT_LEN || subject.contains(char::is_control) {
+        format!("a subject has 1 to {MAX_SUBJECT_LEN} bytes, and no control characters")
+    } else if subject.starts_with(":.") {
+        "this registry has no contexts; use a subject that does not begin with :.".to_owned()
+    } else if ["*", "__GLOBAL", "__EMPTY"].contains(&subject) {
+        format!("the name {subject} is reserved")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::invalid("subject", why))
+}
+
+fn check_version(version: Option<i32>) -> Result<(), ApiError> {
+    match version {
+        None | Some(LATEST | 1..) => Ok(()),
+        Some(_) => {
+            Err(ApiError::invalid("version", "a version is a number from 1 on, or -1 for the latest one"))
+        }
+    }
+}
+
+fn unknown_subject(subject: &str) -> ApiError {
+    ApiError::new(ErrorCode::UnknownSubject, format!("there is no subject {subject:?}")).with_field("subject")
+}
+
+fn unknown_version(subject: &str, version: i32) -> ApiError {
+    ApiError::new(ErrorCode::UnknownSchema, format!("subject {subject:?} has no version {version}"))
+        .with_field("version")
+}
+
+fn forbidden(why: String) -> ApiError {
+    ApiError::new(ErrorCode::PolicyViolation, why)
+}
+
+impl Registry {
+    /// The versions of a subject in order, with or without the soft-deleted ones.
+    fn versions_of(
+        &self,
+        subject: &str,
+        with_deleted: bool,
+    ) -> impl DoubleEndedIterator<Item = (&VersionKey, &StoredSchemaVersion)> + use<'_> {
+        let subject = Arc::<str>::from(subject);
+        let all = self.versions.range((Arc::clone(&subject), 0)..=(subject, i32::MAX));
+        all.filter(move |(_, version)| with_deleted || !version.is_deleted)
+    }
+
+    /// One version. The latest is a deleted one only if all are deleted.
+    fn version(
+        &self,
+        subject: &str,
+        number: i32,
+        with_deleted: bool,
+    ) -> Option<(&VersionKey, &StoredSchemaVersion)> {
+        let found = match number {
+            LATEST => self
+                .versions_of(subject, false)
+                .next_back()
+                .or_else(|| self.versions_of(subject, true).next_back()),
+            _ => self.versions.get_key_value(&(subject.into(), number)),
+        };
+        found.filter(|(_, version)| with_deleted || !version.is_deleted)
+    }
+
+    /// The versions that have a schema.
+    fn versions_with(&self, id: i32) -> impl Iterator<Item = &VersionKey> {
+        let from = self.by_id.range((id, (Arc::<str>::from(""), 0))..);
+        from.take_while(move |(other, _)| *other == id).map(|(_, key)| key)
+    }
+
+    /// The ids of the schemas with a reference to a version.
+    fn referrers_of(&self, key: &VersionKey) -> impl Iterator<Item = i32> + use<'_> {
+        self.referrers.range((key.clone(), 0)..=(key.clone(), i32::MAX)).map(|(_, id)| *id)
+    }
+
+    fn ids_of_guid(&self, guid: &str) -> impl Iterator<Item = i32> + use<'_> {
+        self.by_guid.range((guid.to_owned(), 0)..=(guid.to_owned(), i32::MAX)).map(|(_, id)| *id)
+    }
+
+    fn is_live(&self, key: &VersionKey) -> bool {
+        self.versions.get(key).is_some_and(|version| !version.is_deleted)
+    }
+
+    fn stored(&self, id: i32) -> Result<&StoredSchema, ApiError> {
+        let unknown = || {
+            ApiError::new(ErrorCode::UnknownSchema, format!("there is no schema with id {id}"))
+                .with_field("id")
+        };
+        self.schemas.get(&id).map(Arc::as_ref).ok_or_else(unknown)
+    }
+
+    /// Whether the caller may read one of these versions: by its subject, or because a schema that it may read uses it.
+    fn may_read<'a>(&'a self, keys: impl IntoIterator<Item = &'a VersionKey>, rights: &dyn Rights) -> bool {
+        let (mut waiting, mut seen) = (Vec::new(), HashSet::new());
+        let mut keys = keys.into_iter();
+        while let Some(key) = keys.next().or_else(|| waiting.pop()) {
+            if rights.may_read(&key.0) {
+                return true;
+            }
+            waiting.extend(
+                self.referrers_of(key).filter(|id| seen.insert(*id)).flat_map(|id| self.versions_with(id)),
+            );
+        }
+        false
+    }
+
+    /// Checks that the caller may read this version. If there is none, it needs the right for the subject.
+    fn check_read(
+        &self,
+        subject: &str,
+        key: Option<&VersionKey>,
+        rights: &dyn Rights,
+    ) -> Result<(), ApiError> {
+        if rights.may_read(subject) || self.may_read(key, rights) {
+            Ok(())
+        } else {
+            rights.check(Operation::Read, subject)
+        }
+    }
+
+    /// Checks that the caller may read a version of the subject, or do this with it. Nothing is parsed for other callers.
+    fn check_may_search(
+        &self,
+        subject: &str,
+        operation: Operation,
+        rights: &dyn Rights,
+    ) -> Result<(), ApiError> {
+        let versions = self.versions_of(subject, true).map(|(key, _)| key);
+        if rights.may_read(subject) || self.may_read(versions, rights) {
+            Ok(())
+        } else {
+            rights.check(operation, subject)
+        }
+    }
+
+    fn check_room(&self, records: &[SchemaRecord]) -> Result<(), ApiError> {
+        let added: usize = records.iter().filter_map(|record| record.value.as_ref()).map(Bytes::len).sum();
+        match self.bytes + added {
+            0..=MAX_BYTES => Ok(()),
+            _ => Err(forbidden(format!(
+                "the registry has {} MiB, which is its limit; delete versions permanently",
+                MAX_BYTES >> 20
+            ))),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The records of `__schemas`. This format never changes.
+//!
+//! | key, with big-endian numbers | value |
+//! |---|---|
+//! | 1 in two bytes | `StoredSchemaVersion` with the highest id |
+//! | 2 in two bytes, the id in four | `StoredSchema` |
+//! | 3 in two bytes, the version's number in four, the subject | `StoredSchemaVersion` |
+//! | 4 in two bytes, the subject | `SubjectSettings`. The empty subject is the registry |
+
+use super::{Registry, VersionKey};
+use imbl::OrdSet;
+use prost::Message;
+use std::sync::Arc;
+use thalweg_core::ErrorCode;
+use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
+use thalweg_proto::{ApiError, v1};
+
+/// The memory that an entry needs besides its bytes: in the maps, and for each reference.
+const ENTRY_BYTES: usize = 256;
+
+#[derive(Debug)]
+pub(super) enum Key {
+    HighestId,
+    Schema(i32),
+    Version(VersionKey),
+    Settings(Arc<str>),
+}
+
+impl Key {
+    fn encode(&self) -> Vec<u8> {
+        match self {
+            Key::HighestId => vec![0, 1],
+            Key::Schema(id) => [&[0, 2][..], &id.to_be_bytes()].concat(),
+            Key::Version((subject, number)) => {
+                [&[0, 3][..], &number.to_be_bytes(), subject.as_bytes()].concat()
+            }
+            Key::Settings(subject) => [&[0, 4][..], subject.as_bytes()].concat(),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Key> {
+        Some(match bytes {
+            [0, 1] => Key::HighestId,
+            [0, 2, id @ ..] => Key::Schema(i32::from_be_bytes(id.try_into().ok()?)),
+            [0, 3, rest @ ..] => {
+                let (number, subject) = rest.split_first_chunk()?;
+                Key::Version((str::from_utf8(subject).ok()?.into(), i32::from_be_bytes(*number)))
+            }
+            [0, 4, subject @ ..] => Key::Settings(str::from_utf8(subject).ok()?.into()),
+            _ => return None,
+        })
+    }
+
+    /// The record that sets this key.
+    pub(super) fn set(&self, value: &impl Message) -> SchemaRecord {
+        SchemaRecord { key: self.encode().into(), value: Some(value.encode_to_vec().into()) }
+    }
+
+    /// The record that deletes it.
+    pub(super) fn delete(&self) -> SchemaRecord {
+        SchemaRecord { key: self.encode().into(), value: None }
+    }
+}
+
+fn decode<T: Message + Default>(record: &SchemaRecord) -> Result<Option<T>, ApiError> {
+    // A copy, because a shared slice would keep the whole message of the record in memory.
+    record.value.as_deref().map(T::decode).transpose().map_err(|_| unreadable(record))
+}
+
+fn unreadable(record: &SchemaRecord) -> ApiError {
+    let key = &record.key[..record.key.len().min(6)];
+    let message = format!(
+        "a record of the registry cannot be read; it is damaged, or of a newer version (key {key:?})"
+    );
+    ApiError::new(ErrorCode::Internal, message)
+}
+
+fn set<T: Ord + Clone>(entries: &mut OrdSet<T>, entry: T, is_in: bool) {
+    let _ = if is_in { entries.insert(entry) } else { entries.remove(&entry) };
+}
+
+impl Registry {
+    /// Applies a record. Records with different keys may come in any order. No schema is parsed, so a stored one
+    /// cannot make this fail.
+    ///
+    /// Errors: `INTERNAL` if the record is damaged.
+    pub fn apply(&mut self, record: &SchemaRecord) -> Result<(), ApiError> {
+        let (was_there, entry_bytes) = match Key::decode(&record.key).ok_or_else(|| unreadable(record))? {
+            Key::HighestId => {
+                self.highest_id =
+                    self.highest_id.max(decode::<StoredSchemaVersion>(record)?.unwrap_or_default().id);
+                return Ok(());
+            }
+            Key::Schema(id) => {
+                let new = decode::<StoredSchema>(record)?;
+                self.schemas.remove(&id).inspect(|old| self.index(id, old, false));
+                if let Some(new) = new {
+                    self.index(id, &new, true);
+                    self.schemas.insert(id, Arc::new(new));
+                }
+                return Ok(());
+            }
+            Key::Version(key) => {
+                let (new, old) = (decode::<StoredSchemaVersion>(record)?, self.versions.remove(&key));
+                old.inspect(|old| set(&mut self.by_id, (old.id, key.clone()), false));
+                if let Some(new) = new {
+                    self.by_id.insert((new.id, key.clone()));
+                    self.versions.insert(key, new);
+                }
+                (old.is_some(), record.key.len())
+            }
+            Key::Settings(subject) => {
+                let old = match decode::<v1::SubjectSettings>(record)? {
+                    Some(new) => self.settings.insert(subject, new),
+                    None => self.settings.remove(&subject),
+                };
+                (old.is_some(), record.key.len())
+            }
+        };
+        let bytes = |is_there: bool| if is_there { ENTRY_BYTES + entry_bytes } else { 0 };
+        self.bytes = self.bytes + bytes(record.value.is_some()) - bytes(was_there);
+        Ok(())
+    }
+
+    /// Adds a schema to the indexes, or removes it from them.
+    fn index(&mut self, id: i32, stored: &StoredSchema, adds: bool) {
+        let references = stored.schema.as_ref().map_or(&[][..], |schema| &schema.references);
+        for reference in references {
+            set(&mut self.referrers, ((reference.subject.as_str().into(), reference.version), id), adds);
+        }
+        set(&mut self.by_fingerprint, (stored.fingerprint.clone(), id), adds);
+        set(&mut self.by_guid, (stored.guid.clone(), id), adds);
+        let bytes = stored.encoded_len() + ENTRY_BYTES * (2 + references.len());
+        self.bytes = if adds { self.bytes + bytes } else { self.bytes - bytes };
+        self.highest_id = self.highest_id.max(id);
+    }
+}

@@ -1,0 +1,42 @@
+//! The rights for schemas.
+
+use super::Secured;
+use crate::harness::eventually;
+use crate::http::Web;
+use crate::queues::json_of;
+use crate::schemas::{numbered, register, try_register};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_right_for_a_topic_reads_its_subjects_and_a_new_version_needs_more() {
+    let web = Web::free();
+    let secured = Secured::start(&[("THALWEG_HTTP_LISTEN", &web.0)]);
+    for (number, subject) in ["orders-value", "secrets-value"].into_iter().enumerate() {
+        register(secured.by("admin", &[]), subject, &numbered(number));
+    }
+    let bearer = format!("authorization: Bearer {}", secured.user("ann"));
+    secured.admin(&["acl", "add", "ann", "write", "orders"]);
+    let ann = |args: &[&str]| secured.by("ann", args);
+    assert_eq!(register(ann(&[]), "orders-value", &numbered(0)), 1);
+    try_register(ann(&[]), "orders-value", &numbered(2)).refused(&["no right to write", "orders-value"]);
+    try_register(ann(&[]), "secrets-value", &numbered(1)).refused(&["no right to"]);
+    assert_eq!(json_of(ann(&["schema", "list"])).as_array().unwrap().len(), 1);
+    for (path, status) in [
+        ("schemas/ids/1", 200),
+        ("schemas/ids/2", 404),
+        ("subjects/secrets-value/versions/1", 403),
+        ("associations/resources/-/orders", 404),
+    ] {
+        assert_eq!(web.call(&format!("GET /{path}"), &[&bearer], "").await.status, status, "{path}");
+    }
+    assert_eq!(web.call("GET /schemas/ids/1", &[], "").await.json()["error_code"], 401);
+
+    secured.admin(&["acl", "add", "ann", "all", "subject:orders-*"]);
+    eventually("the rule applies", || {
+        (try_register(ann(&[]), "orders-value", &numbered(2)).code == 0).then_some(())
+    });
+    ann(&["schema", "configure", "orders-value", "--compatibility", "full"]).run().ok();
+    ann(&["schema", "configure", "orders-key", "--mode", "import"]).run().refused(&["the cluster"]);
+    ann(&["schema", "configure", "--compatibility", "none"]).run().refused(&["the cluster"]);
+    ann(&["schema", "delete", "secrets-value"]).run().refused(&["no right to delete"]);
+    ann(&["schema", "delete", "orders-value"]).run().ok();
+}

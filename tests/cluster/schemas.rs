@@ -1,0 +1,30 @@
+//! The schema registry. `scripts/schema-suites` runs the tests and clients of other projects against it.
+
+mod commands;
+mod faults;
+mod rest;
+
+use crate::harness::{Cli, Output};
+use crate::queues::json_of;
+
+/// An Avro schema that differs for each number. All are compatible.
+pub fn numbered(number: usize) -> String {
+    format!(r#"{{"type":"string","number":{number}}}"#)
+}
+
+/// Runs `thalweg schema register` with an Avro schema. `cli` is the command without arguments.
+pub fn try_register(cli: Cli, subject: &str, schema: &str) -> Output {
+    cli.args(["schema", "register", subject, "-", "--format", "avro", "-o", "json"]).input(schema).run()
+}
+
+/// The same. Returns the id.
+#[track_caller]
+pub fn register(cli: Cli, subject: &str, schema: &str) -> i64 {
+    serde_json::from_slice::<serde_json::Value>(&try_register(cli, subject, schema).ok().stdout).unwrap()["id"].as_i64().unwrap()
+}
+
+/// The text of the schema with an id.
+#[track_caller]
+fn text_of(cli: Cli, id: i64) -> String {
+    json_of(cli.args(["schema", "show", "--id", &id.to_string()]))["schema"].as_str().unwrap().to_owned()
+}
