@@ -191,7 +191,7 @@ mod tests {
     fn only_what_was_given_is_taken_away() {
         let all = ["a", "b*", "*", "group:c", "transactional-id:d*", "subject:e", "cluster"];
         let plan = decide(&wanted(&all), &Given::default(), false, &UserView::default()).unwrap();
-        assert_eq!((plan.add_rules.len(), plan.remove_rules.len()), (6, 0));
+        assert_eq!((plan.add_rules.len(), plan.remove_rules.len()), (7, 0));
         let given = plan.given;
         let same = decide(&wanted(&all), &given, true, &found(&all)).unwrap();
         assert!(same.is_empty() && same.given == given, "what is in the status can be read back: {same:?}");
@@ -200,7 +200,7 @@ mod tests {
         let there = [&all[..], &["other", "e"]].concat();
         let plan = decide(&wanted(&["a", "e"]), &given, true, &found(&there)).unwrap();
         assert_eq!(plan.add_rules, []);
-        assert_eq!(plan.remove_rules.len(), 5);
+        assert_eq!(plan.remove_rules.len(), 6);
         assert!(!plan.remove_rules.contains(&rule("read", "other")));
         assert_eq!(plan.given.permissions.len(), 1, "only a");
         assert_eq!(plan.given_meanwhile, given, "until the rules are removed");
