@@ -45,6 +45,10 @@ type ClientOptions struct {
 	Timeout time.Duration
 	// Logger gets warnings, and the changes of a consumer's partitions. Default: [slog.Default].
 	Logger *slog.Logger
+	// Avro lets [Client.Encode] and [Client.Decode] use Avro. Set it to avrocodec.New.
+	Avro Codec
+	// JSON lets [Client.Encode] check JSON values against their schema. Set it to jsoncodec.New. Default: no check.
+	JSON Codec
 }
 
 // Client is a connection to a cluster. It sends all calls to one address, and moves to the next address when that one
@@ -64,6 +68,8 @@ type Client struct {
 	transacting sync.Map
 	clock       clock
 	failures    failureLog
+	avro, json  Codec
+	schemas     schemaCache
 	// The newest failure of any call.
 	lastFailure atomic.Pointer[Error]
 	// Ends when Close has flushed.
@@ -88,6 +94,7 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.failures.log = c.log
+	c.avro, c.json, c.schemas.entries = o.Avro, o.JSON, map[schemaKey]*schemaEntry{}
 	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
 		address = strings.TrimSpace(address)

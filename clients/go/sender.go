@@ -425,7 +425,7 @@ func (s *sender) write(q *batchQueue, b *batch, outcomes []outcome, from, to int
 	if reason, ok := context.Cause(q.ctx).(*Error); ok && err != nil {
 		err = &Error{Code: reason.Code, Message: reason.Message, MaybeWritten: err.MaybeWritten}
 	}
-	if err.is("MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION") && !err.MaybeWritten && to-from > 1 {
+	if err.is("INVALID_RECORD", "MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION") && !err.MaybeWritten && to-from > 1 {
 		s.write(q, b, outcomes, from, (from+to)/2)
 		s.write(q, b, outcomes, (from+to)/2, to)
 		return

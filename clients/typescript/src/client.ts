@@ -1,4 +1,4 @@
-import type { DescService } from "@bufbuild/protobuf";
+import type { DescMessage, DescService, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import * as admin from "./admin.js";
 import { type ClientOptions, Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
@@ -6,6 +6,7 @@ import { parse } from "./options.js";
 import { Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
 import type { ConsumerRecord } from "./record.js";
+import { type Schema, Schemas } from "./schemas.js";
 import { type ProducerOptions, Sender } from "./sender.js";
 import { type Stub, stub } from "./stubs.js";
 import { type ConsumerOptions, Subscription } from "./subscription.js";
@@ -16,6 +17,7 @@ import { Worker, type WorkerOptions } from "./worker.js";
 /** A connection to a cluster. It connects at its first call. */
 export class Client {
   readonly #connection: Connection;
+  readonly #schemas: Schemas;
   readonly #consumers = new Set<Consumer | Worker>();
 
   /**
@@ -24,6 +26,7 @@ export class Client {
    */
   constructor(addresses?: string | readonly string[], options: ClientOptions = {}) {
     this.#connection = new Connection(addresses ?? (process.env.THALWEG_BOOTSTRAP || "127.0.0.1:9292"), options);
+    this.#schemas = new Schemas(this.#connection);
   }
 
   /** Returns a producer for the topic. Keep it for many records. */
@@ -54,6 +57,42 @@ export class Client {
   /** Reads a topic without a group, and commits nothing. Each partition's records come in order. */
   read(topic: string, options: ReadOptions = {}): AsyncGenerator<ConsumerRecord, void> {
     return new Reader(this.#connection, topic, options).records();
+  }
+
+  /**
+   * Returns a key or a value that names its schema, in the form of Confluent's serializers. `null` stays `null`.
+   *
+   * The subject is usually TOPIC-value or TOPIC-key. The schema is registered. Without one, the value uses the version
+   * that was the latest at the first call. A value that does not fit fails with INVALID_RECORD.
+   */
+  encode(subject: string, value: unknown, schema?: Schema): Promise<Buffer | null>;
+  /** Encodes a Protobuf message. The file of its type is registered with its imports. */
+  encode<Type extends DescMessage>(
+    subject: string,
+    value: MessageInitShape<Type> | null,
+    type: Type,
+  ): Promise<Buffer | null>;
+  encode(subject: string, value: unknown, schema?: Schema | DescMessage): Promise<Buffer | null> {
+    return this.#schemas.encode(subject, value, schema);
+  }
+
+  /**
+   * Reads the value of a record with the schema that it names. A null is `null`. Data that does not fit fails with
+   * INVALID_RECORD, after which a handler gets no further attempts.
+   */
+  decode(record: ConsumerRecord): Promise<unknown>;
+  /** Reads a Protobuf message of this type. */
+  decode<Type extends DescMessage>(record: ConsumerRecord, type: Type): Promise<MessageShape<Type> | null>;
+  decode(record: ConsumerRecord, type?: DescMessage): Promise<unknown> {
+    return this.#schemas.decode(record, "value", type);
+  }
+
+  /** Like `decode`, for the key. */
+  decodeKey(record: ConsumerRecord): Promise<unknown>;
+  /** Reads a key that is a Protobuf message of this type. */
+  decodeKey<Type extends DescMessage>(record: ConsumerRecord, type: Type): Promise<MessageShape<Type> | null>;
+  decodeKey(record: ConsumerRecord, type?: DescMessage): Promise<unknown> {
+    return this.#schemas.decode(record, "key", type);
   }
 
   /** Creates a topic. */

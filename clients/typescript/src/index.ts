@@ -15,6 +15,7 @@ export type { DeliveryCallback, Producer } from "./producer.js";
 export type { ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";
+export type { Schema, SchemaReference } from "./schemas.js";
 export type { ProducerOptions } from "./sender.js";
 export type { Requests, Stub, StubMethod } from "./stubs.js";
 export type { ConsumerOptions, Health } from "./subscription.js";

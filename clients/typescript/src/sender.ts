@@ -18,7 +18,13 @@ const MAX_RECORD_BYTES = 63 << 20;
 const RECORD_OVERHEAD = 64;
 const HEADER_OVERHEAD = 16;
 /** With these codes, one record can cause the refusal of its whole batch. */
-const INVALID_RECORD = ["MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION"];
+const INVALID_RECORD = [
+  "INVALID_RECORD",
+  "MESSAGE_TOO_LARGE",
+  "INVALID_TIMESTAMP",
+  "INVALID_REQUEST",
+  "POLICY_VIOLATION",
+];
 /** With these codes, the broker has forgotten the producer's sequence, for example after a quiet week. */
 export const SEQUENCE_LOST = ["UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH"];
 

@@ -4,11 +4,12 @@ from ._admin import Partition, PartitionLag, Queue, QueuePartition, Topic
 from ._client import Client
 from ._consumer import Consumer
 from ._delivery import Delivery
-from ._errors import Error, PermanentError, Reject, Retry
+from ._errors import Error, InvalidRecord, PermanentError, Reject, Retry
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
 from ._partitioner import partition_for_key
 from ._producer import Producer
 from ._records import Job, Position, Record, TopicPartition
+from ._schemas import Schema, SchemaReference
 from ._subscription import Health
 from ._transaction import Transaction, TransactionalProducer
 from ._worker import Worker
@@ -21,6 +22,7 @@ __all__ = [
     "Delivery",
     "Error",
     "Health",
+    "InvalidRecord",
     "Job",
     "Partition",
     "PartitionLag",
@@ -35,6 +37,8 @@ __all__ = [
     "Reject",
     "Retry",
     "RunOptions",
+    "Schema",
+    "SchemaReference",
     "Topic",
     "TopicPartition",
     "Transaction",

@@ -5,8 +5,9 @@ import math
 import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast, overload
 
+from google.protobuf.message import Message
 from typing_extensions import Self, Unpack
 
 from . import _admin
@@ -18,6 +19,7 @@ from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptio
 from ._producer import Producer
 from ._reader import Reader
 from ._records import Record
+from ._schemas import Schema, Schemas, decoding, encoding
 from ._sender import Sender
 from ._stubs import StubChannel
 from ._subscription import Subscription
@@ -28,6 +30,7 @@ from ._worker import Worker
 
 Stub = TypeVar("Stub")
 Item = TypeVar("Item")
+Kind = TypeVar("Kind", bound=Message)
 
 
 class Client:
@@ -40,6 +43,7 @@ class Client:
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         self._connection = Connection(addresses, options)
         self._connection.owner = self
+        self._schemas = Schemas(self._connection)
         # The threads of a sender keep it alive while it has records.
         self._senders: weakref.WeakSet[Sender] = weakref.WeakSet()
         self._transactional: weakref.WeakSet[TransactionalProducer] = weakref.WeakSet()
@@ -84,6 +88,26 @@ class Client:
         """Reads a topic without a group, and commits nothing. Each partition's records come in order."""
         reader = Reader(self._connection, topic, options)
         return (record for records in iter(reader.poll, None) for record in records)
+
+    def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
+        """Returns a key or a value that names its schema, in the form of Confluent's serializers. None stays None.
+
+        The subject is usually TOPIC-value or TOPIC-key. A Protobuf message needs no schema, and its file is registered
+        with its imports. For other values, `schema` is registered. Without it, they use the version that was the
+        latest at the first call. A value that does not fit raises `InvalidRecord`.
+        """
+        return cast("bytes | None", self._schemas.run(encoding(subject, value, schema)))
+
+    @overload
+    def decode(self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
+    @overload
+    def decode(self, record: Record, *, key: bool = False) -> Any: ...
+    def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
+        """Reads the value of a record, or its key, with the schema that it names. A null is None.
+
+        Protobuf needs the class of the message as `kind`. Data that does not fit raises `InvalidRecord`.
+        """
+        return self._schemas.run(decoding(record, kind, key))
 
     def create_topic(
         self,

@@ -34,6 +34,10 @@ class PermanentError(Exception):
     """Raise it in a handler if further attempts cannot succeed, for example because the record is malformed."""
 
 
+class InvalidRecord(Error, PermanentError):
+    """The error INVALID_RECORD of `Client.encode` and `Client.decode`. A handler gets no further attempts after it."""
+
+
 class Reject(PermanentError):
     """Raise it in the handler of a queue to make the record dead at once. The argument is the reason."""
 

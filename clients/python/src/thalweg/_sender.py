@@ -46,7 +46,7 @@ _METADATA_AGE = 30.0
 # A partition whose write takes longer gets no further records without a key, in seconds.
 _STALL_TIME = 1.0
 # With these codes, one record can cause the refusal of its whole batch.
-_INVALID_RECORD = {"MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION"}
+_INVALID_RECORD = {"INVALID_RECORD", "MESSAGE_TOO_LARGE", "INVALID_TIMESTAMP", "INVALID_REQUEST", "POLICY_VIOLATION"}
 # With these codes, the broker has forgotten the producer's sequence, for example after a quiet week.
 _SEQUENCE_LOST = {"UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH"}
 

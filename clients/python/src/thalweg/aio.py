@@ -12,8 +12,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Gener
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast, overload
 
+from google.protobuf.message import Message
 from typing_extensions import Self, Unpack
 
 from . import _client, _consumer, _delivery, _producer, _records, _sender, _transaction, _worker
@@ -34,6 +35,7 @@ from ._member import Job
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
 from ._reader import Reader
 from ._records import Data, Headers, Position, Record
+from ._schemas import Convert, Key, Schema, Step, decoding, encoding
 from ._subscription import Health
 from ._tracing import traced
 from ._waiting import STEP, Line, deadline_in, now
@@ -42,6 +44,7 @@ __all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "Transac
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
+Kind = TypeVar("Kind", bound=Message)
 BatchHandler = Callable[[list[Record]], Awaitable[object]]
 
 # A task that never has to wait lets other tasks run after this many records.
@@ -510,6 +513,7 @@ class Client:
 
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[ClientOptions]) -> None:
         self._client = _client.Client(addresses, **options)
+        self._loads: dict[tuple[asyncio.AbstractEventLoop, Key], asyncio.Task[Convert]] = {}
 
     def producer(self, topic: str, **options: Unpack[ProducerOptions]) -> Producer:
         """Returns a producer for the topic. Keep it for many records."""
@@ -537,6 +541,31 @@ class Client:
         while (records := await _in_thread(reader.poll)) is not None:
             for record in records:
                 yield record
+
+    async def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
+        """Returns a key or a value that names its schema. See `thalweg.Client.encode`."""
+        return cast("bytes | None", await self._convert(encoding(subject, value, schema)))
+
+    @overload
+    async def decode(self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
+    @overload
+    async def decode(self, record: Record, *, key: bool = False) -> Any: ...
+    async def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
+        """Reads the value of a record, or its key, with the schema that it names. See `thalweg.Client.decode`."""
+        return await self._convert(decoding(record, kind, key))
+
+    async def _convert(self, step: Step | None) -> Any:
+        """Uses a thread only to load a schema. The tasks of an event loop share a load."""
+        if not step:
+            return None
+        schemas, (key, arguments) = self._client._schemas, step
+        if not (convert := schemas.cache.get(key)):
+            shared = asyncio.get_running_loop(), key
+            if shared not in self._loads:
+                self._loads[shared] = asyncio.create_task(_in_thread(schemas.load, key))
+                self._loads[shared].add_done_callback(lambda _: self._loads.pop(shared))
+            convert = await asyncio.shield(self._loads[shared])
+        return convert(*arguments)
 
     async def create_topic(
         self,

@@ -1,0 +1,95 @@
+package thalweg
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+func TestAWorkerReadsAMessageAndAKnownSchemaNeedsNoCall(t *testing.T) {
+	client, topic := withTopic(t)
+	sent, read := &pb.ProduceRequest{Topic: "ü"}, &pb.ProduceRequest{}
+	_, err := client.Producer(topic, nil).SendValue(t.Context(), nil, sent, nil)
+	must(t, err)
+	ctx, stop := context.WithTimeout(t.Context(), 30*time.Second)
+	defer stop()
+	var record Record
+	must(t, client.Worker(topic, []string{topic}, nil).Run(ctx, func(ctx context.Context, job *Job) error {
+		defer stop()
+		record = job.Record
+		return client.Decode(ctx, &job.Record, read)
+	}))
+	if !proto.Equal(sent, read) {
+		t.Fatal(read)
+	}
+	version, failure := client.schemaVersion(&pb.GetSchemaVersionRequest{Subject: topic + "-value"})
+	must(t, failure.orNil())
+	guid, _ := hex.DecodeString("01" + strings.ReplaceAll(version.Guid, "-", ""))
+	payload, _ := proto.Marshal(sent)
+	header := Header{"__key_schema_id", slices.Concat(guid, record.Value[5:len(record.Value)-len(payload)])}
+	read.Reset()
+	if must(t, client.DecodeKey(t.Context(), &Record{Key: payload, Headers: []Header{header}}, read)); !proto.Equal(sent, read) {
+		t.Fatal(read)
+	}
+
+	must(t, client.Close())
+	_, err = client.Encode(t.Context(), topic+"-value", sent, nil)
+	must(t, errors.Join(err, client.Decode(t.Context(), &record, read)))
+	expectCode(t, client.Decode(t.Context(), &record, &pb.ProduceResponse{}), "INVALID_RECORD")
+	expectCode(t, client.Decode(t.Context(), &record, new(any)), "INVALID_REQUEST")
+}
+
+func TestNullsStayAndMistakesHaveCodes(t *testing.T) {
+	client, ctx := connect(t), t.Context()
+	if data, err := client.Encode(ctx, "none", (*pb.Record)(nil), nil); data != nil || err != nil {
+		t.Fatal(data, err)
+	}
+	must(t, client.Decode(ctx, &Record{}, nil))
+	for _, data := range []string{"", "text", "\x00\x00", "\x01short"} {
+		err := client.Decode(ctx, &Record{Value: []byte(data)}, nil)
+		if _, isPermanent := errors.AsType[permanent](err); !isPermanent {
+			t.Fatal(err)
+		}
+	}
+	expectCode(t, client.Decode(ctx, &Record{Value: []byte("\x00\xff\xff\xff\xff")}, nil), "UNKNOWN_SCHEMA")
+	_, err := client.Encode(ctx, rand.Text(), 1, nil)
+	expectCode(t, err, "UNKNOWN_SUBJECT")
+	_, err = client.Encode(ctx, rand.Text(), 1, &Schema{Format: "avro", Text: `"int"`})
+	expectCode(t, err, "UNSUPPORTED")
+}
+
+func TestIndexesNameNestedMessages(t *testing.T) {
+	var file descriptorpb.FileDescriptorProto
+	text := `message_type {name: "A"} message_type {name: "B" nested_type {name: "E" options {map_entry: true}} nested_type {name: "C"}}`
+	must(t, prototext.Unmarshal([]byte(text), &file))
+	if found := messageIndexes(&file); fmt.Sprint(found["A"][0], found["B.C"]) != "[0] [[4 2 2] [4 2 0]]" {
+		t.Fatal(found)
+	}
+}
+
+func TestARecordThatItsTopicRefusesFailsAlone(t *testing.T) {
+	client, topic, ctx := connect(t), rand.Text(), t.Context()
+	must(t, client.CreateTopic(ctx, topic, &TopicOptions{Partitions: 1, Configs: map[string]string{"value.schema.validation": "full"}}))
+	producer := client.Producer(topic, &ProducerOptions{Linger: time.Minute})
+	var last Delivery
+	for _, value := range []any{1, "text", 2} {
+		var err error
+		last, err = producer.SendValue(ctx, nil, value, &Schema{Format: "json", Text: `{"type":"integer"}`})
+		must(t, err)
+	}
+	expectCode(t, producer.Flush(ctx), "INVALID_RECORD")
+	if position, err := last.Wait(ctx); err != nil || position.Offset != 1 {
+		t.Fatal(position, err)
+	}
+}

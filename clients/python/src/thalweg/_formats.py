@@ -1,0 +1,92 @@
+"""The payloads of Avro, JSON and Protobuf. The optional packages are imported at their first use."""
+
+import io
+import json
+from collections.abc import Callable, Iterable, Iterator
+from importlib import import_module
+from typing import Any
+
+from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
+
+from ._errors import Error
+
+Encode = Callable[[Any], bytes]
+Decode = Callable[[bytes], Any]
+References = Iterable[tuple[str, str]]
+"""The names and texts of the schemas that a schema uses. Each comes after those that it uses."""
+
+
+def avro(text: str, references: References) -> tuple[Encode, Decode]:
+    """Returns the functions that write and read the values of an Avro schema."""
+    try:
+        fastavro = import_module("fastavro")
+    except ImportError as cause:
+        raise Error("UNSUPPORTED", "Avro needs the package fastavro; install thalweg[avro]") from cause
+    schema = json.loads(text)
+    if (schema.get("type") if isinstance(schema, dict) else schema) == "bytes":
+        # Confluent's serializers write no length here.
+        return lambda value: bytes(memoryview(value)), bytes
+    named: dict[str, Any] = {}
+    for _, used in references:
+        fastavro.parse_schema(json.loads(used), named)
+    # Only a record keeps the named types of its references. It adds no bytes.
+    outer = {"type": "record", "name": "_", "fields": [{"name": "value", "type": schema}]}
+    parsed = fastavro.parse_schema(outer, named)
+
+    def encode(value: object) -> bytes:
+        # The writer alone accepts some wrong values, such as a text for a boolean.
+        fastavro.validate({"value": value}, parsed)
+        fastavro.schemaless_writer(payload := io.BytesIO(), parsed, {"value": value})
+        return payload.getvalue()
+
+    return encode, lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed)["value"]
+
+
+def json_encoder(text: str, references: References) -> Encode:
+    """Returns the function that writes JSON. It checks each value if the package jsonschema is installed."""
+    try:
+        referencing, drafts, jsonschema = map(import_module, ("referencing", "referencing.jsonschema", "jsonschema"))
+    except ImportError:
+        return _to_json
+    schema = json.loads(text)
+    # With a registry of its own, the validator fetches no $ref.
+    registry = referencing.Registry()
+    for name, used in references:
+        registry = registry.with_resource(name, referencing.Resource.from_contents(json.loads(used), drafts.DRAFT7))
+    validator = jsonschema.validators.validator_for(schema, jsonschema.Draft7Validator)(schema, registry=registry)
+
+    def encode(value: object) -> bytes:
+        payload = _to_json(value)
+        if error := next(validator.iter_errors(json.loads(payload)), None):
+            raise ValueError(f"{error.json_path}: {error.message}")
+        return payload
+
+    return encode
+
+
+def _to_json(value: object) -> bytes:
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+
+
+def message_indexes(descriptor: bytes) -> dict[str, list[bytes]]:
+    """Returns the encoded indexes that can name each message of a file. A writer uses the first ones.
+
+    Some of Confluent's serializers count the entry types of maps, and some do not.
+    """
+
+    def walk(messages: Iterable[DescriptorProto], scope: str, path: list[int]) -> Iterator[tuple[str, list[int]]]:
+        for index, message in enumerate(one for one in messages if counts_maps or not one.options.map_entry):
+            yield scope + message.name, [*path, index]
+            yield from walk(message.nested_type, f"{scope}{message.name}.", [*path, index])
+
+    file = FileDescriptorProto.FromString(descriptor)
+    found: dict[str, list[bytes]] = {}
+    for counts_maps in (True, False):
+        for name, path in walk(file.message_type, f"{file.package}.".lstrip("."), []):
+            forms = found.setdefault(name, [b"\0"] if path == [0] else [])
+            forms.append(b"".join(_varint(2 * number) for number in (len(path), *path)))
+    return found
+
+
+def _varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)

@@ -1,0 +1,203 @@
+"""Keys and values that name a schema of the registry, in the form of Confluent's serializers."""
+
+import base64
+import json
+import uuid
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Literal, NamedTuple, cast
+from urllib.parse import urljoin
+
+from google.protobuf.descriptor import Descriptor, FileDescriptor
+from google.protobuf.message import Message
+
+from . import _formats
+from ._connection import Connection
+from ._errors import Error, InvalidRecord
+from ._records import Record
+from .v1 import schema_pb2 as pb
+
+_CACHE_ENTRIES = 1_000
+# The registry knows the Protobuf files in these folders.
+_KNOWN_FILES = ("google/protobuf/", "google/type/", "confluent/")
+_FORMATS = {"avro": pb.SCHEMA_FORMAT_AVRO, "json": pb.SCHEMA_FORMAT_JSON}
+
+
+class SchemaReference(NamedTuple):
+    """A registered schema that another one uses."""
+
+    name: str
+    """Avro's full name, or the address in a `$ref`."""
+    subject: str
+    version: int = -1
+    """-1 is the latest one."""
+
+
+@dataclass(frozen=True)
+class Schema:
+    """An Avro schema or a JSON Schema, for `Client.encode`."""
+
+    format: Literal["avro", "json"]
+    text: str
+    references: tuple[SchemaReference, ...] = ()
+
+    def __post_init__(self) -> None:
+        if self.format not in _FORMATS or not isinstance(self.text, str):
+            raise ValueError('a schema needs the format "avro" or "json", and its text as a str')
+        object.__setattr__(self, "references", tuple(SchemaReference(*one) for one in self.references))
+
+
+Key = tuple[str, Schema | Descriptor | None] | int | bytes
+"""A key of the cache: a subject and a schema for writing, or an id or a GUID for reading."""
+Convert = Callable[..., Any]
+Step = tuple[Key, tuple[Any, ...]]
+"""The key of a function that encodes or decodes, and its arguments."""
+
+
+def encoding(subject: str, value: object, schema: Schema | None) -> Step | None:
+    """Returns the step that encodes a value, or None for null."""
+    if value is None:
+        return None
+    own = cast(Descriptor, value.DESCRIPTOR) if isinstance(value, Message) else None
+    return (subject, schema or own), (value,)
+
+
+def decoding(record: Record, kind: type[Message] | None, is_key: bool) -> Step | None:
+    """Returns the step that decodes a key or a value, or None for null."""
+    part, data = ("key", record.key) if is_key else ("value", record.value)
+    if data is None:
+        return None
+    header = record.header(f"__{part}_schema_id")
+    source = header or data
+    size = {b"\0": 5, b"\1": 17}.get(source[:1])
+    if not size or len(source) < size:
+        raise InvalidRecord("INVALID_RECORD", f"the {part} names no schema")
+    key = int.from_bytes(source[1:5], "big") if size == 5 else source[1:17]
+    return key, (source[size:] + data if header else data[size:], kind)
+
+
+@contextmanager
+def _as_invalid_schema() -> Iterator[None]:
+    try:
+        yield
+    except Error:
+        raise
+    except Exception as cause:
+        raise Error("INVALID_SCHEMA", f"this client cannot use the schema: {cause!r}") from cause
+
+
+def _refusing(convert: Convert, schema_id: int) -> Convert:
+    """Turns the many exceptions of the formats' packages into one."""
+
+    def checked(*arguments: object) -> Any:
+        try:
+            return convert(*arguments)
+        except Error:
+            raise
+        except Exception as cause:
+            text = f"the data does not fit schema {schema_id}: {str(cause) or repr(cause)}"
+            raise InvalidRecord("INVALID_RECORD", text[:1000]) from cause
+
+    return checked
+
+
+class Schemas:
+    """Registers and reads schemas, and keeps the functions that encode and decode with them."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        # Each of its operations is atomic, so threads and forks need no lock.
+        self.cache: OrderedDict[Key, Convert] = OrderedDict()
+
+    def run(self, step: Step | None) -> Any:
+        """Encodes or decodes."""
+        return step and (self.cache.get(step[0]) or self.load(step[0]))(*step[1])
+
+    def load(self, key: Key) -> Convert:
+        """Asks the registry, and adds the function to the cache. The oldest entry makes room."""
+        with _as_invalid_schema():
+            convert = self.cache[key] = self._encoder(*key) if isinstance(key, tuple) else self._decoder(key)
+        if len(self.cache) > _CACHE_ENTRIES:
+            self.cache.popitem(last=False)
+        return convert
+
+    def _encoder(self, subject: str, schema: Schema | Descriptor | None) -> Convert:
+        if schema is None:
+            version = self._version(pb.GetSchemaVersionRequest(subject=subject))
+        elif isinstance(schema, Schema):
+            used = [pb.SchemaReference(**one._asdict()) for one in schema.references]
+            version = self._register(subject, _FORMATS[schema.format], schema.text, used)
+        else:
+            version = self._register_file(subject, schema.file, {})
+        prefix, stored = b"\0" + version.id.to_bytes(4, "big"), version.schema
+        encode: _formats.Encode = lambda message: message.SerializeToString(deterministic=True)
+        if stored.format == pb.SCHEMA_FORMAT_JSON:
+            encode = _formats.json_encoder(stored.text, self._references(stored, set()))
+        elif stored.format != pb.SCHEMA_FORMAT_PROTOBUF:
+            encode = _formats.avro(stored.text, self._references(stored, set()))[0]
+        elif schema is None or isinstance(schema, Schema):
+            raise Error("INVALID_REQUEST", f"subject {subject} has Protobuf, so the value must be a message")
+        else:
+            prefix += _formats.message_indexes(schema.file.serialized_pb)[schema.full_name][0]
+        return _refusing(lambda value: prefix + encode(value), version.id)
+
+    def _decoder(self, key: int | bytes) -> Convert:
+        request = pb.GetSchemaRequest(as_descriptor=True)
+        if isinstance(key, bytes):
+            request.guid = str(uuid.UUID(bytes=key))
+        elif key >> 31:
+            raise Error("UNKNOWN_SCHEMA", f"there is no schema {key}")
+        else:
+            request.id = key
+        found = self._connection.call("SchemaService/GetSchema", request, pb.GetSchemaResponse)
+        stored, indexes = found.schema, {}
+        plain: _formats.Decode | None = None
+        if stored.format == pb.SCHEMA_FORMAT_PROTOBUF:
+            indexes = _formats.message_indexes(base64.b64decode(stored.text))
+        elif stored.format == pb.SCHEMA_FORMAT_JSON:
+            plain = json.loads
+        else:
+            plain = _formats.avro(stored.text, self._references(stored, set()))[1]
+
+        def decode(data: bytes, kind: type[Message] | None) -> object:
+            if kind is None:
+                if not plain:
+                    raise Error("INVALID_REQUEST", "the data is Protobuf, so decode needs the class of its message")
+                return plain(data)
+            for form in indexes.get(kind.DESCRIPTOR.full_name, ()):
+                if data.startswith(form):
+                    return kind.FromString(data[len(form) :])
+            raise ValueError(f"it is no message {kind.DESCRIPTOR.full_name}")
+
+        return _refusing(decode, found.id)
+
+    def _version(self, request: pb.GetSchemaVersionRequest) -> pb.SchemaVersion:
+        return self._connection.call("SchemaService/GetSchemaVersion", request, pb.GetSchemaVersionResponse).version
+
+    def _register(
+        self, subject: str, kind: pb.SchemaFormat, text: str, used: Iterable[pb.SchemaReference]
+    ) -> pb.SchemaVersion:
+        request = pb.RegisterSchemaRequest(subject=subject, schema=pb.Schema(format=kind, text=text, references=used))
+        return self._connection.call("SchemaService/RegisterSchema", request, pb.RegisterSchemaResponse).version
+
+    def _register_file(self, subject: str, file: FileDescriptor, versions: dict[str, int]) -> pb.SchemaVersion:
+        """Registers the imports first, each with its path as the subject."""
+        imports = {one.name: one for one in file.dependencies if not one.name.startswith(_KNOWN_FILES)}
+        for name, one in imports.items():
+            versions[name] = versions.get(name) or self._register_file(name, one, versions).version
+        used = [pb.SchemaReference(name=name, subject=name, version=versions[name]) for name in imports]
+        return self._register(subject, pb.SCHEMA_FORMAT_PROTOBUF, base64.b64encode(file.serialized_pb).decode(), used)
+
+    def _references(self, schema: pb.Schema, seen: set[str], address: str = "") -> _formats.References:
+        """A name in JSON Schema is relative to the schema that has the reference."""
+        if schema.format == pb.SCHEMA_FORMAT_JSON and isinstance(parsed := json.loads(schema.text), dict):
+            address = urljoin(address, parsed.get("$id", ""))
+        for one in schema.references:
+            if (name := urljoin(address, one.name)) not in seen:
+                seen.add(name)
+                request = pb.GetSchemaVersionRequest(subject=one.subject, version=one.version, include_deleted=True)
+                used = self._version(request).schema
+                yield from self._references(used, seen, name if used.format == pb.SCHEMA_FORMAT_JSON else "")
+                yield name, used.text

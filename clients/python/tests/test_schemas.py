@@ -1,0 +1,98 @@
+"""Keys and values with schemas. scripts/check-conformance runs these tests with a server."""
+
+import asyncio
+import os
+import sys
+import unittest
+import uuid
+from unittest.mock import patch
+
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
+
+import thalweg
+import thalweg.aio
+from thalweg import Schema
+from thalweg._formats import message_indexes
+from thalweg.testing import make_record
+from thalweg.v1.producer_pb2 import ProduceRequest, ProduceResponse
+from thalweg.v1.schema_pb2 import GetSchemaVersionRequest
+from thalweg.v1.schema_pb2_grpc import SchemaServiceStub
+
+ADDRESS = os.environ["THALWEG_BOOTSTRAP"]
+# The name and the text of a schema, and a list that uses it.
+WITH_REFERENCE = {
+    "avro": (
+        "Inner",
+        '{"type":"record","name":"Inner","fields":[{"name":"id","type":"string"}]}',
+        '{"type":"array","items":"Inner"}',
+    ),
+    "json": (
+        "inner.json",
+        '{"properties":{"id":{"type":"string"}}}',
+        '{"$id":"https://shop.invalid/a.json","items":{"$ref":"inner.json"}}',
+    ),
+}
+
+
+class Schemas(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        self.client = self.enterContext(thalweg.Client(ADDRESS))
+        self.aio = await self.enterAsyncContext(thalweg.aio.Client(ADDRESS))
+        self.topic = uuid.uuid4().hex
+        self.subject = f"{self.topic}-value"
+
+    async def test_a_worker_reads_a_message_and_a_known_schema_needs_no_call(self):
+        client, sent, jobs = self.client, ProduceRequest(topic="ü"), []
+        client.create_topic(self.topic)
+        client.producer(self.topic).send(client.encode(self.subject, sent))
+        worker = client.worker(self.topic, self.topic)
+        worker.run(lambda job: (jobs.append(job), worker.stop()))
+        self.assertEqual(client.decode(jobs[0], ProduceRequest), sent)
+        version = client.stub(SchemaServiceStub).GetSchemaVersion(GetSchemaVersionRequest(subject=self.subject)).version
+        payload = sent.SerializeToString()
+        header = b"\1" + uuid.UUID(version.guid).bytes + jobs[0].value[5 : -len(payload)]
+        record = make_record(None, key=payload, headers={"__key_schema_id": header})
+        self.assertEqual(await self.aio.decode(record, ProduceRequest, key=True), sent)
+
+        client.close()
+        self.assertEqual(client.decode(make_record(client.encode(self.subject, sent)), ProduceRequest), sent)
+        self.assertRaises(thalweg.InvalidRecord, client.decode, jobs[0], ProduceResponse)
+        self.assertRaisesRegex(thalweg.Error, "needs the class", client.decode, jobs[0])
+
+    async def test_values_are_checked_and_read_with_references(self):
+        for kind, (name, inner, outer) in WITH_REFERENCE.items():
+            used, subject = uuid.uuid4().hex, uuid.uuid4().hex
+            self.client.encode(used, {"id": ""}, Schema(kind, inner))
+            schema = Schema(kind, outer, [thalweg.SchemaReference(name, used)])
+            (data,) = set(await asyncio.gather(*(self.aio.encode(subject, [{"id": "ü"}], schema) for _ in range(50))))
+            self.assertEqual(self.client.decode(make_record(data)), [{"id": "ü"}])
+            self.assertRaises(thalweg.InvalidRecord, self.client.decode, make_record(data[:-2]))
+            self.assertRaisesRegex(thalweg.InvalidRecord, r"\.id", self.client.encode, subject, [{"id": 5}])
+        data = self.client.encode(self.subject, b"abc", Schema("avro", '"bytes"'))
+        self.assertEqual((data[5:], self.client.decode(make_record(data))), (b"abc", b"abc"))
+
+    async def test_nulls_stay_and_mistakes_have_codes(self):
+        client = self.client
+        self.assertEqual((client.encode("none", None), await self.aio.decode(make_record(None))), (None, None))
+        for data in (b"", b"text", b"\0\0", b"\1short"):
+            self.assertRaises(thalweg.PermanentError, client.decode, make_record(data))
+        self.assertRaisesRegex(thalweg.Error, "UNKNOWN_SCHEMA", client.decode, make_record(b"\0\xff\xff\xff\xff"))
+        self.assertRaisesRegex(thalweg.Error, "UNKNOWN_SUBJECT", client.encode, self.subject, 1)
+        with patch.dict(sys.modules, fastavro=None):
+            self.assertRaisesRegex(
+                thalweg.Error, "UNSUPPORTED", client.encode, self.subject, 1, Schema("avro", '"int"')
+            )
+
+    async def test_indexes_name_nested_messages(self):
+        nested = [{"name": "E", "options": {"map_entry": True}}, {"name": "C"}]
+        file = FileDescriptorProto(message_type=[{"name": "A"}, {"name": "B", "nested_type": nested}])
+        found = message_indexes(file.SerializeToString())
+        self.assertEqual((found["A"][0], found["B.C"]), (b"\0", [b"\4\2\2", b"\4\2\0"]))
+
+    async def test_a_record_that_its_topic_refuses_fails_alone(self):
+        self.client.create_topic(self.topic, partitions=1, configs={"value.schema.validation": "full"})
+        producer, schema = self.client.producer(self.topic, linger=60), Schema("json", '{"type":"integer"}')
+        with patch.dict(sys.modules, jsonschema=None):
+            deliveries = [producer.send(self.client.encode(self.subject, value, schema)) for value in (1, "text", 2)]
+        self.assertRaisesRegex(thalweg.Error, "INVALID_RECORD", producer.flush)
+        self.assertEqual(deliveries[2].result().offset, 1)
