@@ -1,8 +1,8 @@
 // What the tests share. scripts/check-console starts the clusters and sets the variables.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 function cluster(name) {
@@ -33,7 +33,19 @@ export const pair = cluster("PAIR");
 
 // Only the names under .test resolve, and they are this machine.
 const RULES = "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";
-export const launch = (...flags) => chromium.launch({ executablePath: process.env.CHROMIUM, args: [RULES, ...flags] });
+const DISABLED_FEATURES = [
+  // With these, each context starts renderers that no test uses. They take about a second of processor time.
+  "WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
+  // The flag replaces that of Playwright, so it repeats Playwright's features.
+  "AimEnabled,AvoidCorsURLLoaderRestartOnRedirect,AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose",
+  "HttpsFirstBalancedModeAutoEnable,HttpsUpgrades,LensOverlay,MediaRouter,NetworkTimeServiceQuerying,OptimizationHints",
+  "PaintHolding,PreconnectToSearch,SuppressFullscreenFromUnfocusedView,ThirdPartyStoragePartitioning",
+];
+export const launch = (...flags) =>
+  chromium.launch({
+    executablePath: process.env.CHROMIUM,
+    args: [RULES, `--disable-features=${DISABLED_FEATURES}`, ...flags],
+  });
 export const browser = await launch();
 
 export const button = (place, name) => place.getByRole("button", { name, exact: true });
@@ -75,17 +87,19 @@ export function sees(place, text) {
   return place.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
+const AXE = readFileSync(new URL("../node_modules/axe-core/axe.min.js", import.meta.url), "utf8");
+
 // Checks the view for accessibility: light and wide, and dark at 400 px. It must not scroll sideways.
 export async function audit(page) {
   await page.locator(".waiting").first().waitFor({ state: "detached" });
-  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(AXE);
   for (const [colorScheme, width] of [
     ["dark", 400],
     ["light", 1280],
   ]) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 800 });
-    const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'] })");
+    const violations = await page.evaluate("axe.run({ resultTypes: ['violations'] }).then((all) => all.violations)");
     const found = violations.flatMap(({ id, nodes }) =>
       nodes.slice(0, 3).map((node) => `${id}: ${node.target} ${node.failureSummary}`),
     );
