@@ -8,6 +8,7 @@ import { ConsumerService } from "../gen/consumer_pb.js";
 import { GroupService } from "../gen/group_pb.js";
 import { ProducerService } from "../gen/producer_pb.js";
 import { QueueService } from "../gen/queue_pb.js";
+import { SchemaService } from "../gen/schema_pb.js";
 import { TransactionService } from "../gen/transaction_pb.js";
 import { baseUrl, send, Undelivered } from "./transport.js";
 
@@ -30,6 +31,7 @@ export const consumer = createClient(ConsumerService, transport);
 export const groups = createClient(GroupService, transport);
 export const producer = createClient(ProducerService, transport);
 export const queues = createClient(QueueService, transport);
+export const schemas = createClient(SchemaService, transport);
 export const transactions = createClient(TransactionService, transport);
 
 /** Why something has failed. */
@@ -43,8 +45,13 @@ export interface Failure {
 /** Begins a message with a capital letter, unless its first word may be a name. */
 function sentence(text: string): string {
   const word =
-    /^(?:an?|the|this|there|no|too|use|send|call|name|write|topic|partition|group|queues?|broker|pages|only)(?= )/;
+    /^(?:an?|the|this|there|no|too|use|send|call|name|write|topic|partition|group|queues?|broker|pages|only|subject|version|another)(?= )/;
   return text.replace(word, (first) => first.charAt(0).toUpperCase() + first.slice(1));
+}
+
+/** The broker's code for what a call has thrown, such as `COORDINATOR_NOT_AVAILABLE`. */
+export function errorCodeOf(thrown: unknown): string | null {
+  return ConnectError.from(thrown).metadata.get("thalweg-error-code");
 }
 
 /** Describes whatever a call has thrown. */

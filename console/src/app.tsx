@@ -18,6 +18,8 @@ import { Login } from "./views/login.js";
 import { Overview } from "./views/overview.js";
 import { Queue } from "./views/queue.js";
 import { Queues } from "./views/queues.js";
+import { Subject } from "./views/subject.js";
+import { SchemaById, Subjects } from "./views/subjects.js";
 import { Topic } from "./views/topic.js";
 import { Topics } from "./views/topics.js";
 import { Transactions } from "./views/transactions.js";
@@ -27,6 +29,7 @@ const SECTIONS: [title: string, path: string, icon: IconName][] = [
   ["Topics", "topics", "topics"],
   ["Groups", "groups", "groups"],
   ["Queues", "queues", "queues"],
+  ["Schemas", "schemas", "schemas"],
   ["Brokers", "brokers", "brokers"],
   ["Transactions", "transactions", "transactions"],
   ["Access", "access", "access"],
@@ -43,6 +46,9 @@ function View({ path: [section = "", name], params }: Route): JSX.Element {
       return name === undefined ? <Groups params={params} /> : <Group key={name} id={name} />;
     case "queues":
       return name === undefined ? <Queues params={params} /> : <Queue key={name} id={name} params={params} />;
+    case "schemas":
+      if (name !== undefined) return <Subject key={name} name={name} params={params} />;
+      return /^\d{1,10}$/.test(params.id ?? "") ? <SchemaById id={Number(params.id)} /> : <Subjects params={params} />;
     case "brokers":
       return <Brokers />;
     case "transactions":

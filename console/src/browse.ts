@@ -66,11 +66,16 @@ export function sizeOf({ record }: Row): number {
   return (record.key?.length ?? 0) + (record.value?.length ?? 0) + headers;
 }
 
+/** About the memory that a row takes. Its JSON can be much larger than its bytes. */
+function memoryOf(row: Row): number {
+  return sizeOf(row) + (row.decoded?.key?.json.length ?? 0) + (row.decoded?.value?.json.length ?? 0);
+}
+
 /** The first rows that fit the limits. */
 function fitting(rows: Row[]): Row[] {
   let bytes = 0;
   const beyond = rows.findIndex((row, index) => {
-    bytes += sizeOf(row);
+    bytes += memoryOf(row);
     return index >= MAX_ROWS || (index > 0 && bytes > MAX_BYTES);
   });
   return beyond < 0 ? rows : rows.slice(0, beyond);
@@ -96,7 +101,7 @@ export function useBrowser(key: string, source: Source, start: Start, isLive: bo
         const rows = await from.next(wanted, signal);
         if (signal.aborted && paging.current.signal !== signal) return;
         wanted -= rows.length;
-        bytes += rows.reduce((total, row) => total + sizeOf(row), 0);
+        bytes += rows.reduce((total, row) => total + memoryOf(row), 0);
         const progress = { looked: from.total - from.unread, total: from.total, notes: [...from.notes] };
         change((before) => {
           const kept = fitting([...before.rows, ...rows].reverse()).reverse();

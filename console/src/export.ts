@@ -27,11 +27,13 @@ export interface Collected {
 /** Finds all matches, and tells how far it is after each step. Throws if they are too many. */
 export async function* collect(source: Source, start: Start, signal: AbortSignal): AsyncGenerator<Collected> {
   const reader = await Reader.open(source, "at" in start ? start : { from: "oldest" }, signal);
+  // Only the filter needs the JSON. Files and copies get the stored bytes.
+  reader.decoding.isOn = source.filter !== "";
   const rows: Row[] = [];
   let size = 0;
   do {
     for (const row of await reader.next(MAX_ROWS, signal)) {
-      rows.push(row);
+      rows.push({ ...row, decoded: undefined });
       size += sizeOf(row);
     }
     if (rows.length > MAX_ROWS || size > MAX_BYTES) {

@@ -1,7 +1,8 @@
 /** Reads the matching records of several partitions in the order of their times. The brokers search. */
-import { IsolationLevel, type Record as StoredRecord } from "../gen/common_pb.js";
+import { ErrorCode, IsolationLevel, type Record as StoredRecord } from "../gen/common_pb.js";
 import { OffsetSpec, RecordOutcome, type SearchResult } from "../gen/consumer_pb.js";
-import { consumer, toFailure } from "./api.js";
+import type { DecodedRecord } from "../gen/schema_pb.js";
+import { consumer, errorCodeOf, toFailure } from "./api.js";
 import { plural, sum } from "./format.js";
 import { pause } from "./load.js";
 
@@ -14,12 +15,16 @@ const MAX_LIVE_RECORDS = 200;
 const RETRY_MS = 1000;
 /** A partition is given up after this many errors in a row that may pass, as during an election. */
 const MAX_FAILURES = 8;
+/** The note of a search that has gone on without the registry. */
+export const NO_REGISTRY = "The schema registry does not answer. Records are shown and searched as bytes.";
 
 /** A record with its partition, and with what has become of its transaction. */
 export interface Row {
   partition: number;
   record: StoredRecord;
   outcome: RecordOutcome;
+  /** The key and the value as JSON. Absent: the broker was not asked, or could not reach the registry. */
+  decoded?: DecodedRecord;
 }
 
 /** Where reading begins. */
@@ -32,6 +37,12 @@ export interface Source {
   filter: string;
   /** Whether records of open and aborted transactions are left out. */
   committedOnly: boolean;
+}
+
+/** Whether searches ask for JSON. A search that cannot reach the registry turns it off, and adds a note. */
+export interface Decoding {
+  isOn: boolean;
+  notes: Set<string>;
 }
 
 /** Offsets of a partition. Without an end, they reach to that of the partition. */
@@ -60,27 +71,35 @@ function isolation(source: Pick<Source, "committedOnly">): IsolationLevel {
   return source.committedOnly ? IsolationLevel.READ_COMMITTED : IsolationLevel.READ_UNCOMMITTED;
 }
 
-/** One step of a search. It waits while the user's quota is used up. */
+/** One step of a search. It waits while the user's quota is used up, and goes on without an unreachable registry. */
 async function search(
   source: Omit<Source, "partitions">,
   ranges: Range[],
   limits: { backwards?: boolean; maxRecords: number },
+  decoding: Decoding,
   signal: AbortSignal,
 ): Promise<SearchResult[]> {
   const request = { topic: source.topic, filter: source.filter, isolationLevel: isolation(source), ranges, ...limits };
   for (;;) {
+    const decode = decoding.isOn;
     try {
-      return (await consumer.search(request, { signal })).results;
+      const { results } = await consumer.search({ ...request, decode }, { signal });
+      if (!decode || !results.some(({ error }) => error?.code === ErrorCode.COORDINATOR_NOT_AVAILABLE)) return results;
     } catch (error) {
-      if (toFailure(error).kind !== "throttled" || signal.aborted) throw error;
-      await pause(RETRY_MS, signal);
+      if (toFailure(error).kind === "throttled" && !signal.aborted) {
+        await pause(RETRY_MS, signal);
+        continue;
+      }
+      if (!decode || errorCodeOf(error) !== "COORDINATOR_NOT_AVAILABLE") throw error;
     }
+    decoding.isOn = false;
+    decoding.notes.add(NO_REGISTRY);
   }
 }
 
 function rowsOf({ records, rest }: SearchResult): Row[] {
-  return records.flatMap(({ record, outcome }) =>
-    record && rest ? [{ partition: rest.partition, record, outcome }] : [],
+  return records.flatMap(({ record, outcome, decoded }) =>
+    record && rest ? [{ partition: rest.partition, record, outcome, decoded }] : [],
   );
 }
 
@@ -89,14 +108,22 @@ export function isCommitted({ outcome }: Row): boolean {
   return outcome !== RecordOutcome.ABORTED && outcome !== RecordOutcome.PENDING;
 }
 
-/** The first record of a range. `undefined` if it has none. */
+/** The first record of a range, decoded. `undefined` if it has none. `notes` gets the reason if nothing is decoded. */
 export async function readFirst(
   source: Pick<Source, "topic" | "committedOnly">,
   range: Range,
   signal: AbortSignal,
+  notes: Set<string> = new Set(),
 ): Promise<Row | undefined> {
+  const decoding = { isOn: true, notes };
   for (let rest: Range | undefined = range; rest; ) {
-    const [result]: SearchResult[] = await search({ ...source, filter: "" }, [rest], { maxRecords: 1 }, signal);
+    const [result]: SearchResult[] = await search(
+      { ...source, filter: "" },
+      [rest],
+      { maxRecords: 1 },
+      decoding,
+      signal,
+    );
     if (result?.error) throw new Error(result.error.message);
     if (result?.records.length) return rowsOf(result)[0];
     rest = sizeOf(result?.rest) > 0 ? result?.rest : undefined;
@@ -112,6 +139,8 @@ export class Reader {
   readonly notes = new Set<string>();
   /** The number of new offsets that arrived too fast to be read. */
   skipped = 0;
+  /** Whether the records are decoded. */
+  readonly decoding: Decoding = { isOn: true, notes: this.notes };
   private recordsAtOnce = FIRST_RECORDS;
 
   private constructor(
@@ -183,7 +212,7 @@ export class Reader {
     // A broker that runs out of time has searched the first ones.
     const parts = open.filter((part) => part.found.length <= maxRecords / 2);
     parts.sort((one, other) => one.found.length - other.found.length || this.turnOf(one) - this.turnOf(other) || 0);
-    const results = await search(this.source, parts, { backwards: this.backwards, maxRecords }, signal);
+    const results = await search(this.source, parts, { backwards: this.backwards, maxRecords }, this.decoding, signal);
     for (const [index, result] of results.entries()) {
       const [part, { rest, error, deletedOffsets }] = [parts[index], result];
       if (!part || rest?.endOffset === undefined) continue;
@@ -210,7 +239,13 @@ export class Reader {
   async arrivals(signal: AbortSignal): Promise<Row[]> {
     if (this.parts.length === 0) return [];
     const ranges = this.parts.map(({ partition, liveOffset }) => ({ partition, firstOffset: liveOffset }));
-    const results = await search(this.source, ranges, { backwards: true, maxRecords: MAX_LIVE_RECORDS }, signal);
+    const results = await search(
+      this.source,
+      ranges,
+      { backwards: true, maxRecords: MAX_LIVE_RECORDS },
+      this.decoding,
+      signal,
+    );
     if (results.every((result) => result.error)) throw new Error(results[0]?.error?.message);
     const rows = results.flatMap((result, index) => {
       const part = this.parts[index];
@@ -237,6 +272,7 @@ export class Reader {
         endOffset: most(endOffset, offset + 1n),
       });
     }
-    return (await search(this.source, [...ranges.values()], { maxRecords: rows.length }, signal)).flatMap(rowsOf);
+    const limits = { maxRecords: rows.length };
+    return (await search(this.source, [...ranges.values()], limits, this.decoding, signal)).flatMap(rowsOf);
   }
 }

@@ -25,6 +25,11 @@ export function onGroup(operation: AccessOperation, resourceName: string): Right
   return { operation, resourceType: ResourceType.GROUP, resourceName };
 }
 
+/** The right to do this with a subject of the schema registry. */
+export function onSubject(operation: AccessOperation, resourceName: string): Right {
+  return { operation, resourceType: ResourceType.SUBJECT, resourceName };
+}
+
 /** The right to do this with the cluster. */
 export function onCluster(operation: AccessOperation): Right {
   return { operation, resourceType: ResourceType.CLUSTER, resourceName: "" };

@@ -85,6 +85,11 @@ export function preview(data: Uint8Array, most: number, style?: Style): string {
   return visible(toAnyText(data, most).replace(/\s*\n\s*/g, " ")) + more(most);
 }
 
+/** The start of decoded JSON, which has one line. */
+export function previewJson(json: string, most: number): string {
+  return visible(json.slice(0, most)) + (json.length > most ? "…" : "");
+}
+
 /** The first bytes in lines of 16: position, hexadecimal digits and ASCII. */
 export function hexDump(data: Uint8Array, most: number): string {
   const lines: string[] = [];

@@ -26,7 +26,7 @@ async function firstVisit(page, user, cluster, topic, group) {
   await sees(page, "There is no record yet.");
 
   await user.press(button(page, "Write record"));
-  await user.type(dialog.getByLabel("Value"), '{"hello":"world"}');
+  await user.type(dialog.getByLabel("Value", { exact: true }), '{"hello":"world"}');
   await user.press(button(dialog, "Write"));
   await user.press(link(page, '{"hello":"world"}'));
   await sees(page.getByRole("region", { name: "Record", exact: true }), '"hello": "world"');
@@ -60,6 +60,7 @@ test("an empty cluster says what to do in each view", () =>
       topics: "There is no topic yet.",
       groups: "There is no group yet.",
       queues: "There is no queue yet.",
+      schemas: "There is no subject yet.",
       brokers: "Running",
       transactions: "No transaction is open.",
       access: "You are not logged in",

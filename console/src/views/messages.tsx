@@ -6,9 +6,10 @@ import { type Browser, placeOf, useBrowser } from "../browse.js";
 import { count, exactTime, localTime, plural } from "../format.js";
 import type { Row, Start } from "../reader.js";
 import { hrefWith, type Params, setParams } from "../route.js";
-import { preview, type Style } from "../text.js";
+import type { Part } from "../schema.js";
+import { preview, previewJson, type Style } from "../text.js";
 import { Icon } from "../ui/icon.js";
-import { Banner, Bar, Empty, Failed, None, Waiting } from "../ui/parts.js";
+import { Banner, Bar, Empty, Failed, Name, None, Waiting } from "../ui/parts.js";
 import { type Column, Search, Table } from "../ui/table.js";
 import { Outcome, RecordPanel } from "./record.js";
 import { Results } from "./results.js";
@@ -20,6 +21,20 @@ function startOf({ from, at = "" }: Params): Start {
 }
 
 const STYLES: Style[] = ["Text", "Hex", "Integer", "Float"];
+
+/** The start of a key or value. It is the decoded JSON, unless the user has chosen a style. */
+function shown({ record, decoded }: Row, part: Part, most: number, style?: Style): string {
+  const [data, json] = [record[part], decoded?.[part]?.json];
+  if (json && !style) return previewJson(json, most);
+  return data ? preview(data, most, style) : "(null)";
+}
+
+/** Why a row does not decode. A number as a key often begins like an id, so a key counts only with a known schema. */
+function problemOf({ decoded }: Row): string {
+  const { key, value } = decoded ?? {};
+  if (value?.problem && value.schemaId !== undefined) return `Not decoded: ${value.problem}`;
+  return key?.problem && key.format ? `Key not decoded: ${key.problem}` : "";
+}
 
 function columnsOf({ keys, values }: Params): Column<Row>[] {
   const [keyStyle, valueStyle] = [keys, values].map((name) => STYLES.find((style) => style.toLowerCase() === name));
@@ -33,7 +48,7 @@ function columnsOf({ keys, values }: Params): Column<Row>[] {
     ["Offset", ({ record }) => count(record.offset), "number offset"],
     [
       "Key",
-      ({ record }) => (record.key ? <code>{preview(record.key, 81, keyStyle) || "(empty)"}</code> : <None />),
+      (row) => (row.record.key ? <code>{shown(row, "key", 81, keyStyle) || "(empty)"}</code> : <None />),
       "key clipped",
     ],
     [
@@ -42,8 +57,13 @@ function columnsOf({ keys, values }: Params): Column<Row>[] {
         <>
           <Outcome row={row} />{" "}
           <a class="row-link" href={hrefWith({ record: placeOf(row) })}>
-            <code>{row.record.value ? preview(row.record.value, 240, valueStyle).trim() || "(empty)" : "(null)"}</code>
+            <code>{shown(row, "value", 240, valueStyle).trim() || "(empty)"}</code>
           </a>
+          {!valueStyle && problemOf(row) && (
+            <small class="clipped warning">
+              <Name text={problemOf(row)} />
+            </small>
+          )}
         </>
       ),
       "clipped",

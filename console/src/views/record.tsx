@@ -3,14 +3,17 @@ import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { Topic } from "../../gen/admin_pb.js";
 import { RecordOutcome } from "../../gen/consumer_pb.js";
+import type { DecodedData } from "../../gen/schema_pb.js";
 import { sizeOf } from "../browse.js";
 import { download } from "../export.js";
 import { bytes, exactTime, localTime } from "../format.js";
 import { useLoad } from "../load.js";
 import { type Row, readFirst } from "../reader.js";
 import { hrefWith } from "../route.js";
-import { hexDump, indentJson, isBinary, isJson, preview, toAnyText, toNumber, toText, visible } from "../text.js";
+import { formatName, schemaHref } from "../schema.js";
+import { hexDump, isBinary, isJson, preview, toAnyText, toBytes, toNumber, toText, visible } from "../text.js";
 import { Icon } from "../ui/icon.js";
+import { Json } from "../ui/json.js";
 import { Badge, Banner, Empty, Loaded, Name, None } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
@@ -55,33 +58,60 @@ function Content({ data, style, most }: { data: Uint8Array; style: Style; most: 
     return <>{`Integer  ${toNumber(data, "Integer")}${float ? `\nFloat    ${float}` : ""}`}</>;
   }
   if (style === "Text") return <>{visible(toAnyText(data, most), true)}</>;
+  return <Json text={toAnyText(data, most)} />;
+}
+
+interface BytesProps {
+  title: string;
+  data: Uint8Array;
+  decoded?: DecodedData;
+  /** The name of a download, without its extension. */
+  file: string;
+}
+
+/** The schema of a key or value, or why it does not decode. Text without a schema needs no reason. */
+function SchemaNote({ title, data, decoded, file }: BytesProps): JSX.Element | null {
+  if (!decoded || (!decoded.json && decoded.schemaId === undefined && !isBinary(data, FIRST_BYTES))) return null;
+  const { json, problem, schemaId, format } = decoded;
   return (
-    <>
-      {indentJson(toAnyText(data, most)).map(({ kind, text }, at) =>
-        kind ? (
-          <span key={at} class={`json-${kind}`}>
-            {text}
-          </span>
-        ) : (
-          text
-        ),
+    <small class="sentence">
+      {json ? "Decoded." : <Name text={`Not decoded: ${problem}.`} />}{" "}
+      {schemaId !== undefined && format > 0 && (
+        <a href={schemaHref(schemaId)}>
+          Schema {schemaId} ({formatName(format)})
+        </a>
+      )}{" "}
+      {json && (
+        <button
+          type="button"
+          class="link"
+          aria-label={`Download JSON of the ${title.toLowerCase()}`}
+          onClick={() => download(`${file}.json`, [json])}
+        >
+          Download JSON
+        </button>
       )}
-    </>
+    </small>
   );
 }
 
-/** A key or a value as JSON, text, hexadecimal digits or a number. */
-function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: string }): JSX.Element {
+/** A key or a value as JSON, text, hexadecimal digits or a number. "Download" always saves the stored bytes. */
+function Bytes({ title, data, decoded, file }: BytesProps): JSX.Element {
+  const json = useMemo(() => (decoded?.json ? toBytes(decoded.json) : undefined), [decoded]);
   const text = useMemo(() => toText(data), [data]);
   const styles = useMemo((): Style[] => {
+    if (json) return ["JSON", "Hex", "Text"];
     const number: Style[] = toNumber(data, "Integer") ? ["Number"] : [];
     if (text === undefined || isBinary(data, FIRST_BYTES)) return ["Hex", "Text", ...number];
     return isJson(text) ? ["JSON", "Text", "Hex"] : ["Text", "Hex", ...number];
-  }, [data, text]);
+  }, [data, text, json]);
   const [style, setStyle] = useState(styles[0] ?? "Hex");
   const [most, setMost] = useState(FIRST_BYTES);
-  const content = useMemo(() => <Content data={data} style={style} most={most} />, [data, style, most]);
-  const copied = (): string => text ?? Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const shown = (style === "JSON" && json) || data;
+  const content = useMemo(() => <Content data={shown} style={style} most={most} />, [shown, style, most]);
+  const digits = (): string => Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const copied = (): string => (json && style === "Hex" ? digits() : (toText(shown) ?? digits()));
+  const extension = json ? "bin" : { JSON: "json", Text: "txt", Hex: "bin", Number: "bin" }[styles[0] ?? "Hex"];
   return (
     <div class="bytes">
       <div class="bytes-head">
@@ -100,23 +130,20 @@ function Bytes({ title, data, file }: { title: string; data: Uint8Array; file: s
           type="button"
           class="small"
           aria-label={`Download ${title.toLowerCase()}`}
-          onClick={() =>
-            download(`${file}.${{ JSON: "json", Text: "txt", Hex: "bin", Number: "bin" }[styles[0] ?? "Hex"]}`, [
-              data.slice(),
-            ])
-          }
+          onClick={() => download(`${file}.${extension}`, [data.slice()])}
         >
           Download
         </button>
       </div>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
       <pre tabIndex={0} class={style === "Hex" ? "hex" : undefined}>
-        {data.length > 0 ? content : <None>Empty</None>}
+        {shown.length > 0 ? content : <None>Empty</None>}
       </pre>
-      {text === undefined && <small>These bytes are not UTF-8.</small>}
-      {data.length > most && (
+      {text === undefined && shown === data && <small>These bytes are not UTF-8.</small>}
+      <SchemaNote title={title} data={data} decoded={decoded} file={file} />
+      {shown.length > most && (
         <small>
-          The first {bytes(most)} of {bytes(data.length)}.{" "}
+          The first {bytes(most)} of {bytes(shown.length)}.{" "}
           {most < MAX_BYTES ? (
             <button type="button" class="link" onClick={() => setMost(4 * most)}>
               Show more
@@ -153,9 +180,13 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
         </span>
         {!topic.internal && <WriteRecord topic={topic} original={row} />}
       </p>
-      {key ? <Bytes title="Key" data={key} file={`${file}-key`} /> : <p class="muted">The record has no key.</p>}
+      {key ? (
+        <Bytes title="Key" data={key} decoded={row.decoded?.key} file={`${file}-key`} />
+      ) : (
+        <p class="muted">The record has no key.</p>
+      )}
       {value ? (
-        <Bytes title="Value" data={value} file={file} />
+        <Bytes title="Value" data={value} decoded={row.decoded?.value} file={file} />
       ) : (
         <p class="muted">The record has no value. In a compacted topic, it deletes its key.</p>
       )}
@@ -190,9 +221,10 @@ function Parts({ topic, row }: { topic: Topic; row: Row }): JSX.Element {
 export function RecordPanel({ topic, place, listed }: { topic: Topic; place: string; listed?: Row }): JSX.Element {
   const [, partition = "0", offset = "-1"] = /^(\d{1,9}):(\d{1,18})$/.exec(place) ?? [];
   const range = { partition: Number(partition), firstOffset: BigInt(offset), endOffset: BigInt(offset) + 1n };
-  const read = useLoad<{ row?: Row }>(place, async ({ signal }, last) => {
+  const read = useLoad<{ row?: Row; notes: Set<string> }>(place, async ({ signal }, last) => {
     if (last && last.row?.outcome !== RecordOutcome.PENDING) return last;
-    return { row: (!last && listed) || (await readFirst({ topic: topic.name, committedOnly: false }, range, signal)) };
+    const [source, notes] = [{ topic: topic.name, committedOnly: false }, new Set<string>()];
+    return { row: (!last && listed) || (await readFirst(source, range, signal, notes)), notes };
   });
   const panel = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -217,6 +249,9 @@ export function RecordPanel({ topic, place, listed }: { topic: Topic; place: str
         </a>
       </div>
       <div class="record-body">
+        {[...(read.value?.notes ?? [])].map((note) => (
+          <Banner key={note} tone="warning" state={note} next="" />
+        ))}
         <Loaded from={read}>
           {({ row }) =>
             row ? (

@@ -5,7 +5,7 @@ import { admin, type Failure, toFailure } from "../api.js";
 import { sizeOf } from "../browse.js";
 import { type Collected, collect, copyTo, download, jsonLine } from "../export.js";
 import { bytes, count, plural, sum } from "../format.js";
-import { isCommitted, type Row, type Source, type Start } from "../reader.js";
+import { isCommitted, NO_REGISTRY, type Row, type Source, type Start } from "../reader.js";
 import { type Closable, Dialog, Field, Opener, Tick, type Values } from "../ui/form.js";
 import { Banner, Bar, Failed } from "../ui/parts.js";
 import { toast } from "../ui/toast.js";
@@ -55,7 +55,12 @@ function ResultsDialog({ source, start, onSubmit, children, ...dialog }: Results
         </p>
       )}
       {found.notes.slice(0, 3).map((note) => (
-        <Banner key={note} tone="warning" state={note} next="Those records are missing." />
+        <Banner
+          key={note}
+          tone="warning"
+          state={note}
+          next={note === NO_REGISTRY ? "Matches in their JSON are missing." : "Those records are missing."}
+        />
       ))}
       {others > 0 && (
         <Tick name="uncommitted" label={`Add ${plural(others, "record")} of aborted or open transactions`} />

@@ -6,7 +6,8 @@ import { groups } from "../api.js";
 import { count, localTime } from "../format.js";
 import { useLoad } from "../load.js";
 import { isCommitted, readFirst } from "../reader.js";
-import { preview } from "../text.js";
+import type { Part } from "../schema.js";
+import { preview, previewJson } from "../text.js";
 import { type Closable, Dialog, Tick } from "../ui/form.js";
 import { Empty, Loaded } from "../ui/parts.js";
 import { OutcomeBanner } from "./record.js";
@@ -35,7 +36,11 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
     onDone();
     return `Skipped offset ${count(offset)} in partition ${partition} of ${topic}.`;
   };
-  const shown = (data?: Uint8Array): string => (data ? preview(data, 600) : "null");
+  const shown = (part: Part): string => {
+    const [data, json] = [row?.record[part], row?.decoded?.[part]?.json];
+    if (json) return previewJson(json, 600);
+    return data ? preview(data, 600) : "null";
+  };
   return (
     <Dialog
       title={`Skip a record in partition ${partition} of ${topic}`}
@@ -57,7 +62,7 @@ export function SkipDialog({ group, at, onDone, close }: SkipProps): JSX.Element
                 {at.committedOffset === undefined && " It has no committed offset here, so this is the oldest record."}
               </p>
               <OutcomeBanner row={row} />
-              <pre>{`Key    ${shown(row.record.key)}\nValue  ${shown(row.record.value)}`}</pre>
+              <pre>{`Key    ${shown("key")}\nValue  ${shown("value")}`}</pre>
             </>
           ) : (
             <Empty title="There is no record to skip." />

@@ -8,6 +8,7 @@ import { count } from "../format.js";
 import { useLoad } from "../load.js";
 import { onTopic } from "../rights.js";
 import { href, type Params } from "../route.js";
+import { subjectHref, useTypedParts } from "../schema.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
@@ -82,6 +83,7 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
   );
   const usage = useTopicUsage(described.value ? [name] : []).value;
   const figures = usage?.figures.get(name);
+  const typedParts = useTypedParts(name);
   const tab = params.tab ?? "messages";
   const tabs = TABS.map((title) => ({
     title,
@@ -90,6 +92,11 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
   }));
   const actions = described.value && !described.value.internal && (
     <>
+      {typedParts.map((part) => (
+        <a key={part} class="button" href={subjectHref(`${name}-${part}`)}>
+          {part === "key" ? "Key" : "Value"} schema
+        </a>
+      ))}
       <WriteRecord topic={described.value} />
       <Action
         label="Delete"

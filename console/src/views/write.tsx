@@ -8,11 +8,13 @@ import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
 import { plural } from "../format.js";
 import { isCommitted, type Row } from "../reader.js";
 import { onTopic } from "../rights.js";
+import { PARTS, type Part, useTypedParts } from "../schema.js";
 import { toBytes } from "../text.js";
 import { BytesField } from "../ui/bytes.js";
 import { Action, type Closable, Dialog, Field, parsePairs, type Values } from "../ui/form.js";
 import { Icon } from "../ui/icon.js";
 import { Banner } from "../ui/parts.js";
+import { type Encoding, EncodingFields, encode } from "./encode.js";
 
 /** Further headers are sent unchanged, and have no rows. */
 const MAX_HEADER_ROWS = 100;
@@ -72,9 +74,27 @@ function HeaderRows({
 }
 
 function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Element {
-  const [draft, setDraft] = useState(() => recordDraft(original?.record));
-  const send = async ({ partition, more }: Values): Promise<string> => {
-    const record = recordOf(draft);
+  const [first] = useState(() => recordDraft(original?.record));
+  const [draft, setDraft] = useState(first);
+  const [chosen, setChosen] = useState<Partial<Record<Part, Encoding>>>({});
+  const typedParts = useTypedParts(topic.name);
+  // A record that is sent again keeps its bytes, unless the user chooses a schema.
+  const encodingOf = (part: Part): Encoding =>
+    chosen[part] ?? (!original && typedParts.includes(part) ? "usual" : "none");
+  const choose = (part: Part, encoding: Encoding): void => {
+    const json = original?.decoded?.[part]?.json;
+    const isJsonWanted = encoding !== "none";
+    if (json && isJsonWanted && draft[part] === first[part]) setDraft({ ...draft, [part]: typed(json) });
+    if (json && !isJsonWanted) setDraft({ ...draft, [part]: first[part] });
+    setChosen({ ...chosen, [part]: encoding });
+  };
+  const send = async (values: Values): Promise<string> => {
+    const [{ partition, more }, record] = [values, recordOf(draft)];
+    for (const part of PARTS.filter((one) => encodingOf(one) !== "none")) {
+      record[part] = await encode(part, record[part], values);
+      // Confluent's serializers can name the schema in this header. It would contradict the new bytes.
+      record.headers = record.headers.filter(({ key }) => key !== `__${part}_schema_id`);
+    }
     const added = parsePairs(more, ":").map(([key, text]) => ({ key, value: toBytes(text) }));
     const { positions } = await producer.produce({
       topic: topic.name,
@@ -107,6 +127,18 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
           />
         </Field>
       </div>
+      <details open={typedParts.length > 0}>
+        <summary>Schemas</summary>
+        {PARTS.map((part) => (
+          <EncodingFields
+            key={part}
+            part={part}
+            usual={typedParts.includes(part) ? `${topic.name}-${part}` : undefined}
+            encoding={encodingOf(part)}
+            onChange={(encoding) => choose(part, encoding)}
+          />
+        ))}
+      </details>
       <HeaderRows headers={draft.headers} onChange={(headers) => setDraft({ ...draft, headers })} />
       <Field
         label="Or paste more headers"
