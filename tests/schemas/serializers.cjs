@@ -29,9 +29,9 @@ async function main() {
       fs.writeFileSync(`node.${name}`, await serializer.serialize(name, isMessage ? message : { id: "ü" }));
       continue;
     }
-    for (const writer of ["python", "node"]) {
+    for (const file of fs.readdirSync(".").filter((one) => one.endsWith(`.${name}`))) {
       const deserializer = new Deserializer(client, registry.SerdeType.VALUE, {});
-      const value = await deserializer.deserialize(name, fs.readFileSync(`${writer}.${name}`));
+      const value = await deserializer.deserialize(name, fs.readFileSync(file));
       assert.deepEqual(
         [value.id, value.total?.cents, value.counts?.a],
         isMessage ? ["ü", 5n, 1] : ["ü", undefined, undefined],
