@@ -55,6 +55,45 @@ fn nobody_writes_to_a_topic_by_naming_it_for_dead_letters() {
 }
 
 #[test]
+fn a_topic_that_was_named_before_access_control_was_required_needs_the_rights_too() {
+    let mut secured = Secured::start(&[("THALWEG_ACCESS_CONTROL", "permissive")]);
+    secured.admin(&["topic", "create", "jobs", "secrets"]);
+    secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "read", "jobs"]);
+    let name = |queue| ["queue", "configure", queue, "--dead-letter-topic", "secrets"];
+    secured.by("ann", &name("of-ann")).run().ok();
+    secured.cli(&name("of-nobody")).run().ok();
+    secured.admin(&name("of-admin"));
+    let reject_all = |secured: &Secured| {
+        secured.by("admin", &["produce", "jobs"]).input("job\n").run().ok();
+        for queue in ["of-ann", "of-nobody", "of-admin"] {
+            let worker = secured.by("admin", &["queue", "work", queue, "jobs", "-n", "1"]);
+            worker.args(["--", "sh", "-c", "exit 65"]).run().ok();
+        }
+    };
+    let await_letters = |secured: &Secured, count| {
+        let letters = || secured.admin(&["consume", "secrets", "--from-beginning", "--until-end"]).text();
+        eventually("the letters are copied", || (letters().lines().count() == count).then_some(()));
+    };
+    reject_all(&secured);
+    await_letters(&secured, 3);
+
+    secured.dev.stop();
+    secured.dev.set_variable("THALWEG_ACCESS_CONTROL", "required");
+    secured.dev.restart();
+    reject_all(&secured);
+    for (queue, why) in [("of-ann", "user:ann"), ("of-nobody", "without a credential")] {
+        eventually("the copy is refused", || {
+            let queue = json_of(secured.by("admin", &["queue", "describe", queue]));
+            queue["partitions"].to_string().contains(why).then_some(())
+        });
+    }
+    await_letters(&secured, 4);
+    secured.admin(&name("of-nobody"));
+    await_letters(&secured, 5);
+}
+
+#[test]
 fn a_worker_ends_when_it_loses_its_right() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "jobs"]);

@@ -112,6 +112,11 @@ impl Dev {
         self.launch(([127, 0, 0, 1], 0).into());
     }
 
+    /// Sets an environment variable for the next start.
+    pub fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.variables.push((name, value.to_owned()));
+    }
+
     /// Starts the server again with the same folder and port.
     pub fn restart_on_same_port(&mut self) {
         self.launch(self.addr);

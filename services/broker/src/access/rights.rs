@@ -170,16 +170,18 @@ impl Access {
     /// The caller as a coordinator must know it. `None`: it may read all topics, and speak for all members.
     pub fn reader(&self) -> Option<Reader> {
         let Access::Limited(limited) = self else { return None };
-        let (control, is_super_user) = (&limited.control, limited.is_super_user);
-        let shown = limited.credential.as_ref().filter(|_| control.refuses())?;
-        if is_super_user && !control.knows_foreign_names() {
-            return None;
-        }
-        // The group stores the roles, and a person can have hundreds.
-        let matter =
-            |role: &&Principal| control.with_image(|image| image.rules().concern_topics(role.as_str()));
-        let roles = shown.roles.iter().filter(matter).cloned().collect();
-        Some(Reader { principal: shown.principal.clone(), roles, is_super_user })
+        let shown = limited.credential.as_ref().filter(|_| limited.control.refuses())?;
+        (!limited.is_super_user || limited.control.knows_foreign_names()).then(|| limited.as_reader(shown))
+    }
+
+    /// The caller as the owner of a setting that acts later, when access control may have become required. An unknown
+    /// caller is [`Reader::unknown`].
+    pub fn owner(&self) -> Reader {
+        let known = match self {
+            Access::Unlimited => None,
+            Access::Limited(limited) => limited.credential.as_ref().map(|shown| limited.as_reader(shown)),
+        };
+        known.unwrap_or_else(Reader::unknown)
     }
 
     /// The roles that the caller's identity provider gives it.
@@ -347,6 +349,14 @@ impl Limited {
 
     fn principal(&self) -> Option<&Principal> {
         self.credential.as_ref().map(|credential| &credential.principal)
+    }
+
+    fn as_reader(&self, shown: &Credential) -> Reader {
+        // The group stores the roles, and a person can have hundreds.
+        let matter =
+            |role: &&Principal| self.control.with_image(|image| image.rules().concern_topics(role.as_str()));
+        let roles = shown.roles.iter().filter(matter).cloned().collect();
+        Reader { principal: shown.principal.clone(), roles, is_super_user: self.is_super_user }
     }
 
     fn origin(&self) -> Origin<'_> {

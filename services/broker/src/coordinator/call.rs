@@ -12,11 +12,13 @@ use std::time::Duration;
 use thalweg_client::trace::to_wire;
 use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
 use thalweg_core::metadata::MetadataImage;
+use thalweg_core::metadata::features::VALIDATION_LEVEL;
 use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
 use thalweg_core::transaction::TransactionalId;
 use thalweg_core::{CoordinatorId, ErrorCode, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
+use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, Detail};
 use tokio::time::Instant;
 
@@ -181,7 +183,11 @@ async fn ask_once(
     until: Instant,
 ) -> Outcome {
     let (shard, coordinator) = coordinator_of(coordinators, subject).map_err(Failure::NotSent)?;
-    let (client_host, reader) = (caller.host(), caller.access.reader());
+    let stores_owner =
+        matches!(&call, Call::Queue(internal::QueueCall { step: Some(Step::Configure(_)), .. }))
+            && coordinators.engine.metadata.image().feature_level() >= VALIDATION_LEVEL;
+    let reader = if stores_owner { Some(caller.access.owner()) } else { caller.access.reader() };
+    let client_host = caller.host();
     let tracing = coordinators.engine.replicas.tracing();
     let is_traced = matches!(call, Call::EndTransaction(_)) && tracing.propagates();
     let trace_context = if is_traced { trace::current(tracing).as_ref().map(to_wire) } else { None };

@@ -30,6 +30,11 @@ impl Principal {
     /// In a rule: everyone who has authenticated.
     pub const EVERYONE: &'static str = "*";
 
+    /// The principal [`EVERYONE`](Self::EVERYONE).
+    pub fn everyone() -> Principal {
+        Principal(Principal::EVERYONE.into())
+    }
+
     /// The user with this name. Users authenticate with a token.
     pub fn user(name: &str) -> Result<Principal, PrincipalError> {
         format!("user:{name}").parse()

@@ -17,6 +17,11 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// A caller without a credential. It has the principal `*`, which no caller can have.
+    pub fn unknown() -> Reader {
+        Principal::everyone().into()
+    }
+
     /// Whether this caller may act as a member that belongs to `owner`.
     pub fn may_act_for(&self, owner: Option<&Reader>) -> bool {
         self.is_super_user || owner.is_none_or(|owner| owner.principal == self.principal)

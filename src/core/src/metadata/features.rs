@@ -69,6 +69,10 @@ pub const QUEUES_LEVEL: u16 = 15;
 /// The first feature level with the schema registry.
 pub const SCHEMAS_LEVEL: u16 = 16;
 
+/// The first feature level at which brokers decode and validate records, and at which a queue stores who has named its
+/// dead-letter topic also if access control is not required.
+pub const VALIDATION_LEVEL: u16 = 17;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -88,6 +92,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "topics can keep their old records in an object store",
     "topics can be read as queues",
     "the schema registry, and access rules for its subjects",
+    "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

@@ -64,7 +64,8 @@ pub struct QueueValue {
     pub overrides: Overrides,
     /// Whether one of Kafka's clients has created the queue.
     pub is_from_kafka: bool,
-    /// The caller who has named the dead-letter topic. Copies need its rights. `None`: access was not checked.
+    /// The caller who has named the dead-letter topic. Copies need its rights. `None`: a super user, or any caller
+    /// below feature level 17 while access control was not required.
     pub dead_letter_owner: Option<Caller>,
     /// The topics that the queue reads, each with its id and number of partitions when the queue began to read it.
     /// The start position applies to only these partitions.
