@@ -32,6 +32,9 @@ pub const WARNING_HEADER: &str = "thalweg-warning";
 /// The delay in the `RetryInfo` of retriable errors.
 const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The key of [`Detail::Record`] in the metadata of `ErrorInfo`.
+const RECORD_INDEX: &str = "record_index";
+
 const TYPE_ERROR_INFO: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const TYPE_BAD_REQUEST: &str = "type.googleapis.com/google.rpc.BadRequest";
 const TYPE_RETRY_INFO: &str = "type.googleapis.com/google.rpc.RetryInfo";
@@ -85,6 +88,11 @@ pub enum Detail {
         /// The coordinator's endpoint, `host:port`.
         endpoint: String,
     },
+    /// With `InvalidRecord`: which record it is.
+    Record {
+        /// Its place in the request or the batch, from 0 on.
+        index: u32,
+    },
 }
 
 impl ApiError {
@@ -96,6 +104,23 @@ impl ApiError {
     /// An invalid value in a field of the request.
     pub fn invalid(field: impl Into<String>, message: impl Into<String>) -> ApiError {
         ApiError::new(ErrorCode::InvalidRequest, message).with_field(field)
+    }
+
+    /// The refusal of the record at this place of a request or a batch.
+    pub fn of_record(index: usize, why: &str) -> ApiError {
+        let index = u32::try_from(index).unwrap_or(u32::MAX);
+        ApiError::new(ErrorCode::InvalidRecord, format!("record at index {index}: {why}"))
+            .with_detail(Detail::Record { index })
+    }
+
+    /// The place of the record and the reason, if the error is one of [`of_record`](Self::of_record).
+    pub fn record(&self) -> Option<(usize, &str)> {
+        let Some(Detail::Record { index }) = self.detail else { return None };
+        Some((index as usize, self.message.split_once(": ").map_or(&self.message, |(_, why)| why)))
+    }
+
+    fn record_index(&self) -> Option<u32> {
+        self.record().and_then(|(index, _)| index.try_into().ok())
     }
 
     /// Sets the field that caused the error.
@@ -182,6 +207,7 @@ impl ApiError {
                 self.field
                     .iter()
                     .map(|field| ("field".to_owned(), field.clone()))
+                    .chain(self.record_index().map(|index| (RECORD_INDEX.to_owned(), index.to_string())))
                     .collect::<std::collections::HashMap<_, _>>(),
             )),
         )];
@@ -206,7 +232,7 @@ impl ApiError {
             Some(Detail::Coordinator { .. }) => {
                 details.extend(self.coordinator().map(|d| any(TYPE_GROUP_COORDINATOR, &d)))
             }
-            None => {}
+            Some(Detail::Record { .. }) | None => {}
         }
         let code = grpc_code(self.code);
         let body = tonic_types::pb::Status { code: code as i32, message: self.message.clone(), details };
@@ -228,6 +254,7 @@ impl ApiError {
             not_leader: self.not_leader(),
             offset_range: self.offset_range().map(Box::new),
             coordinator: self.coordinator().map(Box::new),
+            record_index: self.record_index(),
         }
     }
 
@@ -236,7 +263,8 @@ impl ApiError {
         let leader = error.not_leader.as_ref().map(Detail::from);
         let detail = leader
             .or(error.offset_range.as_deref().map(Detail::from))
-            .or(error.coordinator.as_deref().map(Detail::from));
+            .or(error.coordinator.as_deref().map(Detail::from))
+            .or(error.record_index.map(|index| Detail::Record { index }));
         ApiError {
             code: ErrorCode::from_number(error.code).unwrap_or(ErrorCode::Internal),
             message: error.message.clone(),
@@ -258,6 +286,8 @@ impl ApiError {
                         ours = true;
                         error.code = ErrorCode::from_name(&info.reason).unwrap_or(ErrorCode::Internal);
                         error.field = info.metadata.get("field").cloned();
+                        let index = info.metadata.get(RECORD_INDEX).and_then(|index| index.parse().ok());
+                        error.detail = index.map(|index| Detail::Record { index }).or(error.detail);
                     }
                 }
                 TYPE_NOT_LEADER => {
@@ -392,6 +422,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::MessageTooLarge
         | E::InvalidTimestamp
         | E::InvalidSchema
+        | E::InvalidRecord
         | E::UnsupportedCompression => Code::InvalidArgument,
         E::OffsetOutOfRange => Code::OutOfRange,
         E::NotLeader

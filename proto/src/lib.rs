@@ -11,6 +11,7 @@ mod lag;
 mod queue;
 mod reply;
 pub mod scan;
+pub mod schema_calls;
 mod secrets;
 
 pub use error::{ApiError, Detail, grpc_code};

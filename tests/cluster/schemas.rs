@@ -2,6 +2,8 @@
 
 mod commands;
 mod faults;
+mod files;
+mod records;
 mod rest;
 
 use crate::harness::{Cli, Output};
@@ -10,6 +12,15 @@ use crate::queues::json_of;
 /// An Avro schema that differs for each number. All are compatible.
 pub fn numbered(number: usize) -> String {
     format!(r#"{{"type":"string","number":{number}}}"#)
+}
+
+/// An Avro schema with the fields `id` and `note`.
+pub const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"},{"name":"note","type":"string","default":""}]}"#;
+
+/// All values of a topic, as `thalweg consume --decode` prints them.
+#[track_caller]
+pub fn decoded(cli: Cli, topic: &str) -> Output {
+    cli.args(["consume", topic, "--from-beginning", "--until-end", "--decode"]).run().ok()
 }
 
 /// Runs `thalweg schema register` with an Avro schema. `cli` is the command without arguments.

@@ -4001,9 +4001,11 @@ type RestoreStoredTopicRequest struct {
 	// The number of replicas of each partition. Default: as before, but at most the number of live brokers.
 	ReplicationFactor *int32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
 	// Settings that replace the saved ones. If all records are older than the saved retention.ms, it must be set here.
-	Configs       map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
+	WithoutSchemas bool `protobuf:"varint,6,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicRequest) Reset() {
@@ -4071,6 +4073,13 @@ func (x *RestoreStoredTopicRequest) GetConfigs() map[string]string {
 	return nil
 }
 
+func (x *RestoreStoredTopicRequest) GetWithoutSchemas() bool {
+	if x != nil {
+		return x.WithoutSchemas
+	}
+	return false
+}
+
 // What was restored.
 type RestoreStoredTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4085,8 +4094,10 @@ type RestoreStoredTopicResponse struct {
 	// Whether a copy of the old cluster, or restored controllers, have also written to its folder, and nobody has claimed
 	// it. The newest records and the offsets of groups can then be those of either.
 	IsFolderShared bool `protobuf:"varint,5,opt,name=is_folder_shared,json=isFolderShared,proto3" json:"is_folder_shared,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The number of saved schemas that were added to the registry.
+	SchemaCount   uint32 `protobuf:"varint,6,opt,name=schema_count,json=schemaCount,proto3" json:"schema_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreStoredTopicResponse) Reset() {
@@ -4152,6 +4163,13 @@ func (x *RestoreStoredTopicResponse) GetIsFolderShared() bool {
 		return x.IsFolderShared
 	}
 	return false
+}
+
+func (x *RestoreStoredTopicResponse) GetSchemaCount() uint32 {
+	if x != nil {
+		return x.SchemaCount
+	}
+	return 0
 }
 
 // The restored records of a partition.
@@ -4668,18 +4686,19 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"\vsaved_at_ms\x18\x06 \x01(\x03R\tsavedAtMs\x12\x1f\n" +
 	"\vgroup_count\x18\a \x01(\rR\n" +
 	"groupCount\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xbe\x02\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xe7\x02\n" +
 	"\x19RestoreStoredTopicRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\tR\atopicId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x122\n" +
 	"\x12replication_factor\x18\x04 \x01(\x05H\x00R\x11replicationFactor\x88\x01\x01\x12L\n" +
-	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x1a:\n" +
+	"\aconfigs\x18\x05 \x03(\v22.thalweg.v1.RestoreStoredTopicRequest.ConfigsEntryR\aconfigs\x12'\n" +
+	"\x0fwithout_schemas\x18\x06 \x01(\bR\x0ewithoutSchemas\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x15\n" +
-	"\x13_replication_factor\"\xec\x01\n" +
+	"\x13_replication_factor\"\x8f\x02\n" +
 	"\x1aRestoreStoredTopicResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\n" +
@@ -4687,7 +4706,8 @@ const file_thalweg_v1_admin_proto_rawDesc = "" +
 	"partitions\x121\n" +
 	"\x06groups\x18\x03 \x03(\v2\x19.thalweg.v1.RestoredGroupR\x06groups\x12\x1e\n" +
 	"\vsaved_at_ms\x18\x04 \x01(\x03R\tsavedAtMs\x12(\n" +
-	"\x10is_folder_shared\x18\x05 \x01(\bR\x0eisFolderShared\"\xf0\x01\n" +
+	"\x10is_folder_shared\x18\x05 \x01(\bR\x0eisFolderShared\x12!\n" +
+	"\fschema_count\x18\x06 \x01(\rR\vschemaCount\"\xf0\x01\n" +
 	"\x11RestoredPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x03R\vstartOffset\x12\x1d\n" +

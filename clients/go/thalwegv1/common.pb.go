@@ -194,6 +194,9 @@ const (
 	ErrorCode_ERROR_CODE_INCOMPATIBLE_SCHEMA ErrorCode = 68
 	// The version cannot be deleted, because another schema has a reference to it. Status FAILED_PRECONDITION.
 	ErrorCode_ERROR_CODE_SCHEMA_IN_USE ErrorCode = 69
+	// A record does not fit its schema. This attempt has written nothing. `record_index` tells which record. Status
+	// INVALID_ARGUMENT.
+	ErrorCode_ERROR_CODE_INVALID_RECORD ErrorCode = 70
 )
 
 // Enum value maps for ErrorCode.
@@ -269,6 +272,7 @@ var (
 		67: "ERROR_CODE_INVALID_SCHEMA",
 		68: "ERROR_CODE_INCOMPATIBLE_SCHEMA",
 		69: "ERROR_CODE_SCHEMA_IN_USE",
+		70: "ERROR_CODE_INVALID_RECORD",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                      0,
@@ -341,6 +345,7 @@ var (
 		"ERROR_CODE_INVALID_SCHEMA":                   67,
 		"ERROR_CODE_INCOMPATIBLE_SCHEMA":              68,
 		"ERROR_CODE_SCHEMA_IN_USE":                    69,
+		"ERROR_CODE_INVALID_RECORD":                   70,
 	}
 )
 
@@ -613,7 +618,10 @@ type Error struct {
 	OffsetRange *OffsetRange `protobuf:"bytes,6,opt,name=offset_range,json=offsetRange,proto3" json:"offset_range,omitempty"`
 	// The coordinator of the group, if it is known. Set with ERROR_CODE_COORDINATOR_NOT_AVAILABLE and
 	// ERROR_CODE_NOT_COORDINATOR.
-	Coordinator   *GroupCoordinator `protobuf:"bytes,7,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
+	Coordinator *GroupCoordinator `protobuf:"bytes,7,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
+	// The place of the record in the request or batch, from 0 on. Set with ERROR_CODE_INVALID_RECORD. A status has it
+	// in the metadata of its ErrorInfo.
+	RecordIndex   *uint32 `protobuf:"varint,8,opt,name=record_index,json=recordIndex,proto3,oneof" json:"record_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -695,6 +703,13 @@ func (x *Error) GetCoordinator() *GroupCoordinator {
 		return x.Coordinator
 	}
 	return nil
+}
+
+func (x *Error) GetRecordIndex() uint32 {
+	if x != nil && x.RecordIndex != nil {
+		return *x.RecordIndex
+	}
+	return 0
 }
 
 // The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
@@ -1105,7 +1120,7 @@ var File_thalweg_v1_common_proto protoreflect.FileDescriptor
 const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\n" +
 	"\x17thalweg/v1/common.proto\x12\n" +
-	"thalweg.v1\"\xb2\x02\n" +
+	"thalweg.v1\"\xeb\x02\n" +
 	"\x05Error\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.thalweg.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -1114,7 +1129,9 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\n" +
 	"not_leader\x18\x05 \x01(\v2\x15.thalweg.v1.NotLeaderR\tnotLeader\x12:\n" +
 	"\foffset_range\x18\x06 \x01(\v2\x17.thalweg.v1.OffsetRangeR\voffsetRange\x12>\n" +
-	"\vcoordinator\x18\a \x01(\v2\x1c.thalweg.v1.GroupCoordinatorR\vcoordinator\"g\n" +
+	"\vcoordinator\x18\a \x01(\v2\x1c.thalweg.v1.GroupCoordinatorR\vcoordinator\x12&\n" +
+	"\frecord_index\x18\b \x01(\rH\x00R\vrecordIndex\x88\x01\x01B\x0f\n" +
+	"\r_record_index\"g\n" +
 	"\tNotLeader\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\x05R\bleaderId\x12\x1a\n" +
 	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12!\n" +
@@ -1145,7 +1162,7 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x06_valueB\x0f\n" +
 	"\r_timestamp_ms\"9\n" +
 	"\tRecordSet\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\x88\x13\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xa7\x13\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1e\n" +
@@ -1217,7 +1234,8 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x19ERROR_CODE_UNKNOWN_SCHEMA\x10B\x12\x1d\n" +
 	"\x19ERROR_CODE_INVALID_SCHEMA\x10C\x12\"\n" +
 	"\x1eERROR_CODE_INCOMPATIBLE_SCHEMA\x10D\x12\x1c\n" +
-	"\x18ERROR_CODE_SCHEMA_IN_USE\x10E*\x99\x01\n" +
+	"\x18ERROR_CODE_SCHEMA_IN_USE\x10E\x12\x1d\n" +
+	"\x19ERROR_CODE_INVALID_RECORD\x10F*\x99\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x14\n" +
@@ -1287,6 +1305,7 @@ func file_thalweg_v1_common_proto_init() {
 	if File_thalweg_v1_common_proto != nil {
 		return
 	}
+	file_thalweg_v1_common_proto_msgTypes[0].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[4].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[5].OneofWrappers = []any{}

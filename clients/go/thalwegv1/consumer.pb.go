@@ -1977,7 +1977,9 @@ type SearchRequest struct {
 	// The search stops after about this many bytes of stored batches. Default 256 MiB; at most 1 GiB.
 	MaxSearchedBytes *uint32 `protobuf:"varint,9,opt,name=max_searched_bytes,json=maxSearchedBytes,proto3,oneof" json:"max_searched_bytes,omitempty"`
 	// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
-	MaxTimeMs     *uint32 `protobuf:"varint,10,opt,name=max_time_ms,json=maxTimeMs,proto3,oneof" json:"max_time_ms,omitempty"`
+	MaxTimeMs *uint32 `protobuf:"varint,10,opt,name=max_time_ms,json=maxTimeMs,proto3,oneof" json:"max_time_ms,omitempty"`
+	// Decode keys and values that name a schema. The filter then sees their JSON.
+	Decode        bool `protobuf:"varint,11,opt,name=decode,proto3" json:"decode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2080,6 +2082,13 @@ func (x *SearchRequest) GetMaxTimeMs() uint32 {
 		return *x.MaxTimeMs
 	}
 	return 0
+}
+
+func (x *SearchRequest) GetDecode() bool {
+	if x != nil {
+		return x.Decode
+	}
+	return false
 }
 
 // Offsets of one partition.
@@ -2298,7 +2307,9 @@ type FoundRecord struct {
 	// The record.
 	Record *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// Whether it counts for readers of committed records.
-	Outcome       RecordOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=thalweg.v1.RecordOutcome" json:"outcome,omitempty"`
+	Outcome RecordOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=thalweg.v1.RecordOutcome" json:"outcome,omitempty"`
+	// With `decode`: the key and the value as JSON.
+	Decoded       *DecodedRecord `protobuf:"bytes,3,opt,name=decoded,proto3" json:"decoded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2347,12 +2358,19 @@ func (x *FoundRecord) GetOutcome() RecordOutcome {
 	return RecordOutcome_RECORD_OUTCOME_UNSPECIFIED
 }
 
+func (x *FoundRecord) GetDecoded() *DecodedRecord {
+	if x != nil {
+		return x.Decoded
+	}
+	return nil
+}
+
 var File_thalweg_v1_consumer_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/consumer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\"\x99\x03\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x17thalweg/v1/schema.proto\"\x99\x03\n" +
 	"\fFetchRequest\x12:\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1a.thalweg.v1.FetchPartitionR\n" +
@@ -2507,7 +2525,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tlog_bytes\x18\b \x01(\x03H\x01R\blogBytes\x88\x01\x01B\x13\n" +
 	"\x11_log_start_offsetB\f\n" +
 	"\n" +
-	"_log_bytes\"\xd1\x03\n" +
+	"_log_bytes\"\xe9\x03\n" +
 	"\rSearchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12/\n" +
@@ -2520,7 +2538,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\tmax_bytes\x18\b \x01(\rH\x01R\bmaxBytes\x88\x01\x01\x121\n" +
 	"\x12max_searched_bytes\x18\t \x01(\rH\x02R\x10maxSearchedBytes\x88\x01\x01\x12#\n" +
 	"\vmax_time_ms\x18\n" +
-	" \x01(\rH\x03R\tmaxTimeMs\x88\x01\x01B\x0e\n" +
+	" \x01(\rH\x03R\tmaxTimeMs\x88\x01\x01\x12\x16\n" +
+	"\x06decode\x18\v \x01(\bR\x06decodeB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
 	"_max_bytesB\x15\n" +
@@ -2544,10 +2563,11 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x0fdeleted_offsets\x18\x05 \x01(\x03R\x0edeletedOffsets\x12'\n" +
 	"\x05error\x18\x06 \x01(\v2\x11.thalweg.v1.ErrorR\x05errorB\r\n" +
 	"\v_end_offsetB\x17\n" +
-	"\x15_reached_timestamp_ms\"n\n" +
+	"\x15_reached_timestamp_ms\"\xa3\x01\n" +
 	"\vFoundRecord\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.thalweg.v1.RecordR\x06record\x123\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x19.thalweg.v1.RecordOutcomeR\aoutcome*c\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x19.thalweg.v1.RecordOutcomeR\aoutcome\x123\n" +
+	"\adecoded\x18\x03 \x01(\v2\x19.thalweg.v1.DecodedRecordR\adecoded*c\n" +
 	"\fRecordFormat\x12\x1d\n" +
 	"\x19RECORD_FORMAT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15RECORD_FORMAT_RECORDS\x10\x01\x12\x19\n" +
@@ -2631,6 +2651,7 @@ var file_thalweg_v1_consumer_proto_goTypes = []any{
 	(*Error)(nil),                // 32: thalweg.v1.Error
 	(*RecordSet)(nil),            // 33: thalweg.v1.RecordSet
 	(*Record)(nil),               // 34: thalweg.v1.Record
+	(*DecodedRecord)(nil),        // 35: thalweg.v1.DecodedRecord
 }
 var file_thalweg_v1_consumer_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.FetchRequest.partitions:type_name -> thalweg.v1.FetchPartition
@@ -2672,21 +2693,22 @@ var file_thalweg_v1_consumer_proto_depIdxs = []int32{
 	32, // 36: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
 	34, // 37: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
 	3,  // 38: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
-	4,  // 39: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
-	9,  // 40: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
-	17, // 41: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
-	20, // 42: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
-	24, // 43: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
-	6,  // 44: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
-	16, // 45: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
-	19, // 46: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
-	22, // 47: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
-	26, // 48: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
-	44, // [44:49] is the sub-list for method output_type
-	39, // [39:44] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	35, // 39: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
+	4,  // 40: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
+	9,  // 41: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
+	17, // 42: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
+	20, // 43: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
+	24, // 44: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
+	6,  // 45: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
+	16, // 46: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
+	19, // 47: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
+	22, // 48: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
+	26, // 49: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
+	45, // [45:50] is the sub-list for method output_type
+	40, // [40:45] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_consumer_proto_init() }
@@ -2695,6 +2717,7 @@ func file_thalweg_v1_consumer_proto_init() {
 		return
 	}
 	file_thalweg_v1_common_proto_init()
+	file_thalweg_v1_schema_proto_init()
 	file_thalweg_v1_consumer_proto_msgTypes[0].OneofWrappers = []any{}
 	file_thalweg_v1_consumer_proto_msgTypes[1].OneofWrappers = []any{}
 	file_thalweg_v1_consumer_proto_msgTypes[3].OneofWrappers = []any{

@@ -786,7 +786,10 @@ type CheckSchemaRequest struct {
 	// The schema.
 	Schema *Schema `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
 	// The only version to compare with, or -1 for the latest one. Absent: those that a registration compares with.
-	Version       *int32 `protobuf:"varint,3,opt,name=version,proto3,oneof" json:"version,omitempty"`
+	Version *int32 `protobuf:"varint,3,opt,name=version,proto3,oneof" json:"version,omitempty"`
+	// Check as if these were registered first, in this order. A reference to version -1 of their subjects means them.
+	// At most 100.
+	Imports       []*SchemaImport `protobuf:"bytes,4,rep,name=imports,proto3" json:"imports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -842,6 +845,68 @@ func (x *CheckSchemaRequest) GetVersion() int32 {
 	return 0
 }
 
+func (x *CheckSchemaRequest) GetImports() []*SchemaImport {
+	if x != nil {
+		return x.Imports
+	}
+	return nil
+}
+
+// A schema that a checked one uses, and that may not be registered yet.
+type SchemaImport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its subject.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The schema.
+	Schema        *Schema `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaImport) Reset() {
+	*x = SchemaImport{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaImport) ProtoMessage() {}
+
+func (x *SchemaImport) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaImport.ProtoReflect.Descriptor instead.
+func (*SchemaImport) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SchemaImport) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *SchemaImport) GetSchema() *Schema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
 // The result of a check.
 type CheckSchemaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -853,7 +918,7 @@ type CheckSchemaResponse struct {
 
 func (x *CheckSchemaResponse) Reset() {
 	*x = CheckSchemaResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[9]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +930,7 @@ func (x *CheckSchemaResponse) String() string {
 func (*CheckSchemaResponse) ProtoMessage() {}
 
 func (x *CheckSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[9]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +943,7 @@ func (x *CheckSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckSchemaResponse.ProtoReflect.Descriptor instead.
 func (*CheckSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckSchemaResponse) GetProblems() []string {
@@ -903,7 +968,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[10]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +980,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[10]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +993,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetSchemaRequest) GetId() int32 {
@@ -967,7 +1032,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[11]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1044,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[11]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1057,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetSchemaResponse) GetId() int32 {
@@ -1035,7 +1100,7 @@ type GetSchemaVersionRequest struct {
 
 func (x *GetSchemaVersionRequest) Reset() {
 	*x = GetSchemaVersionRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[12]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1112,7 @@ func (x *GetSchemaVersionRequest) String() string {
 func (*GetSchemaVersionRequest) ProtoMessage() {}
 
 func (x *GetSchemaVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[12]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1125,7 @@ func (x *GetSchemaVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaVersionRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaVersionRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetSchemaVersionRequest) GetSubject() string {
@@ -1111,7 +1176,7 @@ type GetSchemaVersionResponse struct {
 
 func (x *GetSchemaVersionResponse) Reset() {
 	*x = GetSchemaVersionResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[13]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1188,7 @@ func (x *GetSchemaVersionResponse) String() string {
 func (*GetSchemaVersionResponse) ProtoMessage() {}
 
 func (x *GetSchemaVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[13]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1201,7 @@ func (x *GetSchemaVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaVersionResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaVersionResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetSchemaVersionResponse) GetVersion() *SchemaVersion {
@@ -1178,7 +1243,7 @@ type ListSchemaVersionsRequest struct {
 
 func (x *ListSchemaVersionsRequest) Reset() {
 	*x = ListSchemaVersionsRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[14]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1255,7 @@ func (x *ListSchemaVersionsRequest) String() string {
 func (*ListSchemaVersionsRequest) ProtoMessage() {}
 
 func (x *ListSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[14]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1268,7 @@ func (x *ListSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchemaVersionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSchemaVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListSchemaVersionsRequest) GetSubject() string {
@@ -1275,7 +1340,7 @@ type ListSchemaVersionsResponse struct {
 
 func (x *ListSchemaVersionsResponse) Reset() {
 	*x = ListSchemaVersionsResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[15]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1352,7 @@ func (x *ListSchemaVersionsResponse) String() string {
 func (*ListSchemaVersionsResponse) ProtoMessage() {}
 
 func (x *ListSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[15]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1365,7 @@ func (x *ListSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchemaVersionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSchemaVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListSchemaVersionsResponse) GetVersions() []*SchemaVersion {
@@ -1333,7 +1398,7 @@ type DeleteSchemaVersionsRequest struct {
 
 func (x *DeleteSchemaVersionsRequest) Reset() {
 	*x = DeleteSchemaVersionsRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[16]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1410,7 @@ func (x *DeleteSchemaVersionsRequest) String() string {
 func (*DeleteSchemaVersionsRequest) ProtoMessage() {}
 
 func (x *DeleteSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[16]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1423,7 @@ func (x *DeleteSchemaVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchemaVersionsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSchemaVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{16}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteSchemaVersionsRequest) GetSubject() string {
@@ -1393,7 +1458,7 @@ type DeleteSchemaVersionsResponse struct {
 
 func (x *DeleteSchemaVersionsResponse) Reset() {
 	*x = DeleteSchemaVersionsResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[17]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1470,7 @@ func (x *DeleteSchemaVersionsResponse) String() string {
 func (*DeleteSchemaVersionsResponse) ProtoMessage() {}
 
 func (x *DeleteSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[17]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1483,7 @@ func (x *DeleteSchemaVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSchemaVersionsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSchemaVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{17}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteSchemaVersionsResponse) GetVersions() []int32 {
@@ -1439,7 +1504,7 @@ type DescribeSubjectRequest struct {
 
 func (x *DescribeSubjectRequest) Reset() {
 	*x = DescribeSubjectRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[18]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1516,7 @@ func (x *DescribeSubjectRequest) String() string {
 func (*DescribeSubjectRequest) ProtoMessage() {}
 
 func (x *DescribeSubjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[18]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1529,7 @@ func (x *DescribeSubjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeSubjectRequest.ProtoReflect.Descriptor instead.
 func (*DescribeSubjectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{18}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DescribeSubjectRequest) GetSubject() string {
@@ -1487,7 +1552,7 @@ type DescribeSubjectResponse struct {
 
 func (x *DescribeSubjectResponse) Reset() {
 	*x = DescribeSubjectResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[19]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1564,7 @@ func (x *DescribeSubjectResponse) String() string {
 func (*DescribeSubjectResponse) ProtoMessage() {}
 
 func (x *DescribeSubjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[19]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1577,7 @@ func (x *DescribeSubjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeSubjectResponse.ProtoReflect.Descriptor instead.
 func (*DescribeSubjectResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{19}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DescribeSubjectResponse) GetOwn() *SubjectSettings {
@@ -1539,14 +1604,17 @@ type ConfigureSubjectRequest struct {
 	// The settings to remove first: compatibility, normalize or mode.
 	Unset []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
 	// Allow the mode IMPORT although there are versions.
-	Force         bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
+	// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
+	// there is no topic to wait for. It has no effect if the topic exists. It needs the right to alter the cluster.
+	BeginEmpty    bool `protobuf:"varint,5,opt,name=begin_empty,json=beginEmpty,proto3" json:"begin_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConfigureSubjectRequest) Reset() {
 	*x = ConfigureSubjectRequest{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[20]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1626,7 @@ func (x *ConfigureSubjectRequest) String() string {
 func (*ConfigureSubjectRequest) ProtoMessage() {}
 
 func (x *ConfigureSubjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[20]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1639,7 @@ func (x *ConfigureSubjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSubjectRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureSubjectRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{20}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConfigureSubjectRequest) GetSubject() string {
@@ -1602,6 +1670,13 @@ func (x *ConfigureSubjectRequest) GetForce() bool {
 	return false
 }
 
+func (x *ConfigureSubjectRequest) GetBeginEmpty() bool {
+	if x != nil {
+		return x.BeginEmpty
+	}
+	return false
+}
+
 // The result of a change of settings.
 type ConfigureSubjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1615,7 +1690,7 @@ type ConfigureSubjectResponse struct {
 
 func (x *ConfigureSubjectResponse) Reset() {
 	*x = ConfigureSubjectResponse{}
-	mi := &file_thalweg_v1_schema_proto_msgTypes[21]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1702,7 @@ func (x *ConfigureSubjectResponse) String() string {
 func (*ConfigureSubjectResponse) ProtoMessage() {}
 
 func (x *ConfigureSubjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_schema_proto_msgTypes[21]
+	mi := &file_thalweg_v1_schema_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1715,7 @@ func (x *ConfigureSubjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSubjectResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureSubjectResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{21}
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ConfigureSubjectResponse) GetBefore() *DescribeSubjectResponse {
@@ -1657,12 +1732,369 @@ func (x *ConfigureSubjectResponse) GetAfter() *DescribeSubjectResponse {
 	return nil
 }
 
+// Records to decode.
+type DecodeRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The records. Only their keys, values and headers are read.
+	Records       []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecodeRecordsRequest) Reset() {
+	*x = DecodeRecordsRequest{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecodeRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecodeRecordsRequest) ProtoMessage() {}
+
+func (x *DecodeRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecodeRecordsRequest.ProtoReflect.Descriptor instead.
+func (*DecodeRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DecodeRecordsRequest) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+// The first records of the request, decoded. Ask again for the others.
+type DecodeRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At least one record, and more up to about 2 MiB.
+	Records       []*DecodedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecodeRecordsResponse) Reset() {
+	*x = DecodeRecordsResponse{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecodeRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecodeRecordsResponse) ProtoMessage() {}
+
+func (x *DecodeRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecodeRecordsResponse.ProtoReflect.Descriptor instead.
+func (*DecodeRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *DecodeRecordsResponse) GetRecords() []*DecodedRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+// The key and the value of a record as JSON.
+type DecodedRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key. Absent: it is null, or names no schema.
+	Key *DecodedData `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The value. Absent: it is null.
+	Value         *DecodedData `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecodedRecord) Reset() {
+	*x = DecodedRecord{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecodedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecodedRecord) ProtoMessage() {}
+
+func (x *DecodedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecodedRecord.ProtoReflect.Descriptor instead.
+func (*DecodedRecord) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DecodedRecord) GetKey() *DecodedData {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *DecodedRecord) GetValue() *DecodedData {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// A key or a value as JSON, or the reason why it does not decode.
+type DecodedData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// JSON in one line, at most 16 MiB. Numbers have all their digits. Empty: see `problem`.
+	Json string `protobuf:"bytes,1,opt,name=json,proto3" json:"json,omitempty"`
+	// Why the data does not decode.
+	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The id of the schema that the data names.
+	SchemaId *int32 `protobuf:"varint,3,opt,name=schema_id,json=schemaId,proto3,oneof" json:"schema_id,omitempty"`
+	// The format of that schema, if the schema is known.
+	Format        SchemaFormat `protobuf:"varint,4,opt,name=format,proto3,enum=thalweg.v1.SchemaFormat" json:"format,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecodedData) Reset() {
+	*x = DecodedData{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecodedData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecodedData) ProtoMessage() {}
+
+func (x *DecodedData) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecodedData.ProtoReflect.Descriptor instead.
+func (*DecodedData) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DecodedData) GetJson() string {
+	if x != nil {
+		return x.Json
+	}
+	return ""
+}
+
+func (x *DecodedData) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *DecodedData) GetSchemaId() int32 {
+	if x != nil && x.SchemaId != nil {
+		return *x.SchemaId
+	}
+	return 0
+}
+
+func (x *DecodedData) GetFormat() SchemaFormat {
+	if x != nil {
+		return x.Format
+	}
+	return SchemaFormat_SCHEMA_FORMAT_UNSPECIFIED
+}
+
+// JSON to encode.
+type EncodeValuesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The subject.
+	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The version's number. Absent or -1: the latest one.
+	Version *int32 `protobuf:"varint,2,opt,name=version,proto3,oneof" json:"version,omitempty"`
+	// For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// One JSON text for each key or value.
+	Json          [][]byte `protobuf:"bytes,4,rep,name=json,proto3" json:"json,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EncodeValuesRequest) Reset() {
+	*x = EncodeValuesRequest{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EncodeValuesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EncodeValuesRequest) ProtoMessage() {}
+
+func (x *EncodeValuesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EncodeValuesRequest.ProtoReflect.Descriptor instead.
+func (*EncodeValuesRequest) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *EncodeValuesRequest) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *EncodeValuesRequest) GetVersion() int32 {
+	if x != nil && x.Version != nil {
+		return *x.Version
+	}
+	return 0
+}
+
+func (x *EncodeValuesRequest) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *EncodeValuesRequest) GetJson() [][]byte {
+	if x != nil {
+		return x.Json
+	}
+	return nil
+}
+
+// The first texts of the request, encoded. Ask again for the others, with `version`.
+type EncodeValuesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At least one key or value, and more up to about 2 MiB. Each begins with the schema's id.
+	Values [][]byte `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	// The schema's id.
+	Id int32 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of the version that was used.
+	Version       int32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EncodeValuesResponse) Reset() {
+	*x = EncodeValuesResponse{}
+	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EncodeValuesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EncodeValuesResponse) ProtoMessage() {}
+
+func (x *EncodeValuesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_schema_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EncodeValuesResponse.ProtoReflect.Descriptor instead.
+func (*EncodeValuesResponse) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_schema_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *EncodeValuesResponse) GetValues() [][]byte {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *EncodeValuesResponse) GetId() int32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *EncodeValuesResponse) GetVersion() int32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 var File_thalweg_v1_schema_proto protoreflect.FileDescriptor
 
 const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\n" +
 	"\x17thalweg/v1/schema.proto\x12\n" +
-	"thalweg.v1\"\xc2\x01\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\"\xc2\x01\n" +
 	"\x06Schema\x120\n" +
 	"\x06format\x18\x01 \x01(\x0e2\x18.thalweg.v1.SchemaFormatR\x06format\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12;\n" +
@@ -1708,13 +2140,17 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x0finclude_deleted\x18\x03 \x01(\bR\x0eincludeDeleted\x12#\n" +
 	"\ras_descriptor\x18\x04 \x01(\bR\fasDescriptor\"I\n" +
 	"\x12FindSchemaResponse\x123\n" +
-	"\aversion\x18\x01 \x01(\v2\x19.thalweg.v1.SchemaVersionR\aversion\"\x85\x01\n" +
+	"\aversion\x18\x01 \x01(\v2\x19.thalweg.v1.SchemaVersionR\aversion\"\xb9\x01\n" +
 	"\x12CheckSchemaRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
 	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\x12\x1d\n" +
-	"\aversion\x18\x03 \x01(\x05H\x00R\aversion\x88\x01\x01B\n" +
+	"\aversion\x18\x03 \x01(\x05H\x00R\aversion\x88\x01\x01\x122\n" +
+	"\aimports\x18\x04 \x03(\v2\x18.thalweg.v1.SchemaImportR\aimportsB\n" +
 	"\n" +
-	"\b_version\"1\n" +
+	"\b_version\"T\n" +
+	"\fSchemaImport\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x12*\n" +
+	"\x06schema\x18\x02 \x01(\v2\x12.thalweg.v1.SchemaR\x06schema\"1\n" +
 	"\x13CheckSchemaResponse\x12\x1a\n" +
 	"\bproblems\x18\x01 \x03(\tR\bproblems\"[\n" +
 	"\x10GetSchemaRequest\x12\x0e\n" +
@@ -1762,15 +2198,42 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\asubject\x18\x01 \x01(\tR\asubject\"\x83\x01\n" +
 	"\x17DescribeSubjectResponse\x12-\n" +
 	"\x03own\x18\x01 \x01(\v2\x1b.thalweg.v1.SubjectSettingsR\x03own\x129\n" +
-	"\teffective\x18\x02 \x01(\v2\x1b.thalweg.v1.SubjectSettingsR\teffective\"\x8e\x01\n" +
+	"\teffective\x18\x02 \x01(\v2\x1b.thalweg.v1.SubjectSettingsR\teffective\"\xaf\x01\n" +
 	"\x17ConfigureSubjectRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12-\n" +
 	"\x03set\x18\x02 \x01(\v2\x1b.thalweg.v1.SubjectSettingsR\x03set\x12\x14\n" +
 	"\x05unset\x18\x03 \x03(\tR\x05unset\x12\x14\n" +
-	"\x05force\x18\x04 \x01(\bR\x05force\"\x92\x01\n" +
+	"\x05force\x18\x04 \x01(\bR\x05force\x12\x1f\n" +
+	"\vbegin_empty\x18\x05 \x01(\bR\n" +
+	"beginEmpty\"\x92\x01\n" +
 	"\x18ConfigureSubjectResponse\x12;\n" +
 	"\x06before\x18\x01 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x06before\x129\n" +
-	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after*y\n" +
+	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after\"D\n" +
+	"\x14DecodeRecordsRequest\x12,\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords\"L\n" +
+	"\x15DecodeRecordsResponse\x123\n" +
+	"\arecords\x18\x01 \x03(\v2\x19.thalweg.v1.DecodedRecordR\arecords\"i\n" +
+	"\rDecodedRecord\x12)\n" +
+	"\x03key\x18\x01 \x01(\v2\x17.thalweg.v1.DecodedDataR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\x9d\x01\n" +
+	"\vDecodedData\x12\x12\n" +
+	"\x04json\x18\x01 \x01(\tR\x04json\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12 \n" +
+	"\tschema_id\x18\x03 \x01(\x05H\x00R\bschemaId\x88\x01\x01\x120\n" +
+	"\x06format\x18\x04 \x01(\x0e2\x18.thalweg.v1.SchemaFormatR\x06formatB\f\n" +
+	"\n" +
+	"_schema_id\"\x88\x01\n" +
+	"\x13EncodeValuesRequest\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1d\n" +
+	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x12\n" +
+	"\x04json\x18\x04 \x03(\fR\x04jsonB\n" +
+	"\n" +
+	"\b_version\"X\n" +
+	"\x14EncodeValuesResponse\x12\x16\n" +
+	"\x06values\x18\x01 \x03(\fR\x06values\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x05R\x02id\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x05R\aversion*y\n" +
 	"\fSchemaFormat\x12\x1d\n" +
 	"\x19SCHEMA_FORMAT_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SCHEMA_FORMAT_AVRO\x10\x01\x12\x1a\n" +
@@ -1790,7 +2253,7 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x16SUBJECT_MODE_READWRITE\x10\x01\x12\x19\n" +
 	"\x15SUBJECT_MODE_READONLY\x10\x02\x12\"\n" +
 	"\x1eSUBJECT_MODE_READONLY_OVERRIDE\x10\x03\x12\x17\n" +
-	"\x13SUBJECT_MODE_IMPORT\x10\x042\xb9\x06\n" +
+	"\x13SUBJECT_MODE_IMPORT\x10\x042\xe2\a\n" +
 	"\rSchemaService\x12W\n" +
 	"\x0eRegisterSchema\x12!.thalweg.v1.RegisterSchemaRequest\x1a\".thalweg.v1.RegisterSchemaResponse\x12K\n" +
 	"\n" +
@@ -1801,7 +2264,9 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x12ListSchemaVersions\x12%.thalweg.v1.ListSchemaVersionsRequest\x1a&.thalweg.v1.ListSchemaVersionsResponse\x12i\n" +
 	"\x14DeleteSchemaVersions\x12'.thalweg.v1.DeleteSchemaVersionsRequest\x1a(.thalweg.v1.DeleteSchemaVersionsResponse\x12Z\n" +
 	"\x0fDescribeSubject\x12\".thalweg.v1.DescribeSubjectRequest\x1a#.thalweg.v1.DescribeSubjectResponse\x12]\n" +
-	"\x10ConfigureSubject\x12#.thalweg.v1.ConfigureSubjectRequest\x1a$.thalweg.v1.ConfigureSubjectResponseBN\n" +
+	"\x10ConfigureSubject\x12#.thalweg.v1.ConfigureSubjectRequest\x1a$.thalweg.v1.ConfigureSubjectResponse\x12T\n" +
+	"\rDecodeRecords\x12 .thalweg.v1.DecodeRecordsRequest\x1a!.thalweg.v1.DecodeRecordsResponse\x12Q\n" +
+	"\fEncodeValues\x12\x1f.thalweg.v1.EncodeValuesRequest\x1a .thalweg.v1.EncodeValuesResponseBN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -1817,7 +2282,7 @@ func file_thalweg_v1_schema_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_schema_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_thalweg_v1_schema_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_thalweg_v1_schema_proto_goTypes = []any{
 	(SchemaFormat)(0),                    // 0: thalweg.v1.SchemaFormat
 	(Compatibility)(0),                   // 1: thalweg.v1.Compatibility
@@ -1831,19 +2296,27 @@ var file_thalweg_v1_schema_proto_goTypes = []any{
 	(*FindSchemaRequest)(nil),            // 9: thalweg.v1.FindSchemaRequest
 	(*FindSchemaResponse)(nil),           // 10: thalweg.v1.FindSchemaResponse
 	(*CheckSchemaRequest)(nil),           // 11: thalweg.v1.CheckSchemaRequest
-	(*CheckSchemaResponse)(nil),          // 12: thalweg.v1.CheckSchemaResponse
-	(*GetSchemaRequest)(nil),             // 13: thalweg.v1.GetSchemaRequest
-	(*GetSchemaResponse)(nil),            // 14: thalweg.v1.GetSchemaResponse
-	(*GetSchemaVersionRequest)(nil),      // 15: thalweg.v1.GetSchemaVersionRequest
-	(*GetSchemaVersionResponse)(nil),     // 16: thalweg.v1.GetSchemaVersionResponse
-	(*ListSchemaVersionsRequest)(nil),    // 17: thalweg.v1.ListSchemaVersionsRequest
-	(*ListSchemaVersionsResponse)(nil),   // 18: thalweg.v1.ListSchemaVersionsResponse
-	(*DeleteSchemaVersionsRequest)(nil),  // 19: thalweg.v1.DeleteSchemaVersionsRequest
-	(*DeleteSchemaVersionsResponse)(nil), // 20: thalweg.v1.DeleteSchemaVersionsResponse
-	(*DescribeSubjectRequest)(nil),       // 21: thalweg.v1.DescribeSubjectRequest
-	(*DescribeSubjectResponse)(nil),      // 22: thalweg.v1.DescribeSubjectResponse
-	(*ConfigureSubjectRequest)(nil),      // 23: thalweg.v1.ConfigureSubjectRequest
-	(*ConfigureSubjectResponse)(nil),     // 24: thalweg.v1.ConfigureSubjectResponse
+	(*SchemaImport)(nil),                 // 12: thalweg.v1.SchemaImport
+	(*CheckSchemaResponse)(nil),          // 13: thalweg.v1.CheckSchemaResponse
+	(*GetSchemaRequest)(nil),             // 14: thalweg.v1.GetSchemaRequest
+	(*GetSchemaResponse)(nil),            // 15: thalweg.v1.GetSchemaResponse
+	(*GetSchemaVersionRequest)(nil),      // 16: thalweg.v1.GetSchemaVersionRequest
+	(*GetSchemaVersionResponse)(nil),     // 17: thalweg.v1.GetSchemaVersionResponse
+	(*ListSchemaVersionsRequest)(nil),    // 18: thalweg.v1.ListSchemaVersionsRequest
+	(*ListSchemaVersionsResponse)(nil),   // 19: thalweg.v1.ListSchemaVersionsResponse
+	(*DeleteSchemaVersionsRequest)(nil),  // 20: thalweg.v1.DeleteSchemaVersionsRequest
+	(*DeleteSchemaVersionsResponse)(nil), // 21: thalweg.v1.DeleteSchemaVersionsResponse
+	(*DescribeSubjectRequest)(nil),       // 22: thalweg.v1.DescribeSubjectRequest
+	(*DescribeSubjectResponse)(nil),      // 23: thalweg.v1.DescribeSubjectResponse
+	(*ConfigureSubjectRequest)(nil),      // 24: thalweg.v1.ConfigureSubjectRequest
+	(*ConfigureSubjectResponse)(nil),     // 25: thalweg.v1.ConfigureSubjectResponse
+	(*DecodeRecordsRequest)(nil),         // 26: thalweg.v1.DecodeRecordsRequest
+	(*DecodeRecordsResponse)(nil),        // 27: thalweg.v1.DecodeRecordsResponse
+	(*DecodedRecord)(nil),                // 28: thalweg.v1.DecodedRecord
+	(*DecodedData)(nil),                  // 29: thalweg.v1.DecodedData
+	(*EncodeValuesRequest)(nil),          // 30: thalweg.v1.EncodeValuesRequest
+	(*EncodeValuesResponse)(nil),         // 31: thalweg.v1.EncodeValuesResponse
+	(*Record)(nil),                       // 32: thalweg.v1.Record
 }
 var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.Schema.format:type_name -> thalweg.v1.SchemaFormat
@@ -1856,37 +2329,48 @@ var file_thalweg_v1_schema_proto_depIdxs = []int32{
 	3,  // 7: thalweg.v1.FindSchemaRequest.schema:type_name -> thalweg.v1.Schema
 	5,  // 8: thalweg.v1.FindSchemaResponse.version:type_name -> thalweg.v1.SchemaVersion
 	3,  // 9: thalweg.v1.CheckSchemaRequest.schema:type_name -> thalweg.v1.Schema
-	3,  // 10: thalweg.v1.GetSchemaResponse.schema:type_name -> thalweg.v1.Schema
-	5,  // 11: thalweg.v1.GetSchemaVersionResponse.version:type_name -> thalweg.v1.SchemaVersion
-	5,  // 12: thalweg.v1.ListSchemaVersionsResponse.versions:type_name -> thalweg.v1.SchemaVersion
-	6,  // 13: thalweg.v1.DescribeSubjectResponse.own:type_name -> thalweg.v1.SubjectSettings
-	6,  // 14: thalweg.v1.DescribeSubjectResponse.effective:type_name -> thalweg.v1.SubjectSettings
-	6,  // 15: thalweg.v1.ConfigureSubjectRequest.set:type_name -> thalweg.v1.SubjectSettings
-	22, // 16: thalweg.v1.ConfigureSubjectResponse.before:type_name -> thalweg.v1.DescribeSubjectResponse
-	22, // 17: thalweg.v1.ConfigureSubjectResponse.after:type_name -> thalweg.v1.DescribeSubjectResponse
-	7,  // 18: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
-	9,  // 19: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
-	11, // 20: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
-	13, // 21: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
-	15, // 22: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
-	17, // 23: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
-	19, // 24: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
-	21, // 25: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
-	23, // 26: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
-	8,  // 27: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
-	10, // 28: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
-	12, // 29: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
-	14, // 30: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
-	16, // 31: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
-	18, // 32: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
-	20, // 33: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
-	22, // 34: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
-	24, // 35: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
-	27, // [27:36] is the sub-list for method output_type
-	18, // [18:27] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	12, // 10: thalweg.v1.CheckSchemaRequest.imports:type_name -> thalweg.v1.SchemaImport
+	3,  // 11: thalweg.v1.SchemaImport.schema:type_name -> thalweg.v1.Schema
+	3,  // 12: thalweg.v1.GetSchemaResponse.schema:type_name -> thalweg.v1.Schema
+	5,  // 13: thalweg.v1.GetSchemaVersionResponse.version:type_name -> thalweg.v1.SchemaVersion
+	5,  // 14: thalweg.v1.ListSchemaVersionsResponse.versions:type_name -> thalweg.v1.SchemaVersion
+	6,  // 15: thalweg.v1.DescribeSubjectResponse.own:type_name -> thalweg.v1.SubjectSettings
+	6,  // 16: thalweg.v1.DescribeSubjectResponse.effective:type_name -> thalweg.v1.SubjectSettings
+	6,  // 17: thalweg.v1.ConfigureSubjectRequest.set:type_name -> thalweg.v1.SubjectSettings
+	23, // 18: thalweg.v1.ConfigureSubjectResponse.before:type_name -> thalweg.v1.DescribeSubjectResponse
+	23, // 19: thalweg.v1.ConfigureSubjectResponse.after:type_name -> thalweg.v1.DescribeSubjectResponse
+	32, // 20: thalweg.v1.DecodeRecordsRequest.records:type_name -> thalweg.v1.Record
+	28, // 21: thalweg.v1.DecodeRecordsResponse.records:type_name -> thalweg.v1.DecodedRecord
+	29, // 22: thalweg.v1.DecodedRecord.key:type_name -> thalweg.v1.DecodedData
+	29, // 23: thalweg.v1.DecodedRecord.value:type_name -> thalweg.v1.DecodedData
+	0,  // 24: thalweg.v1.DecodedData.format:type_name -> thalweg.v1.SchemaFormat
+	7,  // 25: thalweg.v1.SchemaService.RegisterSchema:input_type -> thalweg.v1.RegisterSchemaRequest
+	9,  // 26: thalweg.v1.SchemaService.FindSchema:input_type -> thalweg.v1.FindSchemaRequest
+	11, // 27: thalweg.v1.SchemaService.CheckSchema:input_type -> thalweg.v1.CheckSchemaRequest
+	14, // 28: thalweg.v1.SchemaService.GetSchema:input_type -> thalweg.v1.GetSchemaRequest
+	16, // 29: thalweg.v1.SchemaService.GetSchemaVersion:input_type -> thalweg.v1.GetSchemaVersionRequest
+	18, // 30: thalweg.v1.SchemaService.ListSchemaVersions:input_type -> thalweg.v1.ListSchemaVersionsRequest
+	20, // 31: thalweg.v1.SchemaService.DeleteSchemaVersions:input_type -> thalweg.v1.DeleteSchemaVersionsRequest
+	22, // 32: thalweg.v1.SchemaService.DescribeSubject:input_type -> thalweg.v1.DescribeSubjectRequest
+	24, // 33: thalweg.v1.SchemaService.ConfigureSubject:input_type -> thalweg.v1.ConfigureSubjectRequest
+	26, // 34: thalweg.v1.SchemaService.DecodeRecords:input_type -> thalweg.v1.DecodeRecordsRequest
+	30, // 35: thalweg.v1.SchemaService.EncodeValues:input_type -> thalweg.v1.EncodeValuesRequest
+	8,  // 36: thalweg.v1.SchemaService.RegisterSchema:output_type -> thalweg.v1.RegisterSchemaResponse
+	10, // 37: thalweg.v1.SchemaService.FindSchema:output_type -> thalweg.v1.FindSchemaResponse
+	13, // 38: thalweg.v1.SchemaService.CheckSchema:output_type -> thalweg.v1.CheckSchemaResponse
+	15, // 39: thalweg.v1.SchemaService.GetSchema:output_type -> thalweg.v1.GetSchemaResponse
+	17, // 40: thalweg.v1.SchemaService.GetSchemaVersion:output_type -> thalweg.v1.GetSchemaVersionResponse
+	19, // 41: thalweg.v1.SchemaService.ListSchemaVersions:output_type -> thalweg.v1.ListSchemaVersionsResponse
+	21, // 42: thalweg.v1.SchemaService.DeleteSchemaVersions:output_type -> thalweg.v1.DeleteSchemaVersionsResponse
+	23, // 43: thalweg.v1.SchemaService.DescribeSubject:output_type -> thalweg.v1.DescribeSubjectResponse
+	25, // 44: thalweg.v1.SchemaService.ConfigureSubject:output_type -> thalweg.v1.ConfigureSubjectResponse
+	27, // 45: thalweg.v1.SchemaService.DecodeRecords:output_type -> thalweg.v1.DecodeRecordsResponse
+	31, // 46: thalweg.v1.SchemaService.EncodeValues:output_type -> thalweg.v1.EncodeValuesResponse
+	36, // [36:47] is the sub-list for method output_type
+	25, // [25:36] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_schema_proto_init() }
@@ -1894,19 +2378,22 @@ func file_thalweg_v1_schema_proto_init() {
 	if File_thalweg_v1_schema_proto != nil {
 		return
 	}
+	file_thalweg_v1_common_proto_init()
 	file_thalweg_v1_schema_proto_msgTypes[3].OneofWrappers = []any{}
 	file_thalweg_v1_schema_proto_msgTypes[4].OneofWrappers = []any{}
 	file_thalweg_v1_schema_proto_msgTypes[8].OneofWrappers = []any{}
-	file_thalweg_v1_schema_proto_msgTypes[12].OneofWrappers = []any{}
-	file_thalweg_v1_schema_proto_msgTypes[14].OneofWrappers = []any{}
-	file_thalweg_v1_schema_proto_msgTypes[16].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[13].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[15].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[17].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[26].OneofWrappers = []any{}
+	file_thalweg_v1_schema_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_schema_proto_rawDesc), len(file_thalweg_v1_schema_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   22,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,8 @@ const (
 	SchemaService_DeleteSchemaVersions_FullMethodName = "/thalweg.v1.SchemaService/DeleteSchemaVersions"
 	SchemaService_DescribeSubject_FullMethodName      = "/thalweg.v1.SchemaService/DescribeSubject"
 	SchemaService_ConfigureSubject_FullMethodName     = "/thalweg.v1.SchemaService/ConfigureSubject"
+	SchemaService_DecodeRecords_FullMethodName        = "/thalweg.v1.SchemaService/DecodeRecords"
+	SchemaService_EncodeValues_FullMethodName         = "/thalweg.v1.SchemaService/EncodeValues"
 )
 
 // SchemaServiceClient is the client API for SchemaService service.
@@ -67,6 +69,11 @@ type SchemaServiceClient interface {
 	// Changes the settings of a subject, or of the whole registry. The subject need not exist.
 	// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
 	ConfigureSubject(ctx context.Context, in *ConfigureSubjectRequest, opts ...grpc.CallOption) (*ConfigureSubjectResponse, error)
+	// Turns the keys and values of records into JSON, with the schemas that they name.
+	DecodeRecords(ctx context.Context, in *DecodeRecordsRequest, opts ...grpc.CallOption) (*DecodeRecordsResponse, error)
+	// Turns JSON into keys or values that name a schema of a subject.
+	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+	EncodeValues(ctx context.Context, in *EncodeValuesRequest, opts ...grpc.CallOption) (*EncodeValuesResponse, error)
 }
 
 type schemaServiceClient struct {
@@ -167,6 +174,26 @@ func (c *schemaServiceClient) ConfigureSubject(ctx context.Context, in *Configur
 	return out, nil
 }
 
+func (c *schemaServiceClient) DecodeRecords(ctx context.Context, in *DecodeRecordsRequest, opts ...grpc.CallOption) (*DecodeRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DecodeRecordsResponse)
+	err := c.cc.Invoke(ctx, SchemaService_DecodeRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *schemaServiceClient) EncodeValues(ctx context.Context, in *EncodeValuesRequest, opts ...grpc.CallOption) (*EncodeValuesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EncodeValuesResponse)
+	err := c.cc.Invoke(ctx, SchemaService_EncodeValues_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SchemaServiceServer is the server API for SchemaService service.
 // All implementations must embed UnimplementedSchemaServiceServer
 // for forward compatibility.
@@ -204,6 +231,11 @@ type SchemaServiceServer interface {
 	// Changes the settings of a subject, or of the whole registry. The subject need not exist.
 	// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
 	ConfigureSubject(context.Context, *ConfigureSubjectRequest) (*ConfigureSubjectResponse, error)
+	// Turns the keys and values of records into JSON, with the schemas that they name.
+	DecodeRecords(context.Context, *DecodeRecordsRequest) (*DecodeRecordsResponse, error)
+	// Turns JSON into keys or values that name a schema of a subject.
+	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+	EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error)
 	mustEmbedUnimplementedSchemaServiceServer()
 }
 
@@ -240,6 +272,12 @@ func (UnimplementedSchemaServiceServer) DescribeSubject(context.Context, *Descri
 }
 func (UnimplementedSchemaServiceServer) ConfigureSubject(context.Context, *ConfigureSubjectRequest) (*ConfigureSubjectResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfigureSubject not implemented")
+}
+func (UnimplementedSchemaServiceServer) DecodeRecords(context.Context, *DecodeRecordsRequest) (*DecodeRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecodeRecords not implemented")
+}
+func (UnimplementedSchemaServiceServer) EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EncodeValues not implemented")
 }
 func (UnimplementedSchemaServiceServer) mustEmbedUnimplementedSchemaServiceServer() {}
 func (UnimplementedSchemaServiceServer) testEmbeddedByValue()                       {}
@@ -424,6 +462,42 @@ func _SchemaService_ConfigureSubject_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SchemaService_DecodeRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecodeRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).DecodeRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_DecodeRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).DecodeRecords(ctx, req.(*DecodeRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SchemaService_EncodeValues_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EncodeValuesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).EncodeValues(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_EncodeValues_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).EncodeValues(ctx, req.(*EncodeValuesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SchemaService_ServiceDesc is the grpc.ServiceDesc for SchemaService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -466,6 +540,14 @@ var SchemaService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfigureSubject",
 			Handler:    _SchemaService_ConfigureSubject_Handler,
+		},
+		{
+			MethodName: "DecodeRecords",
+			Handler:    _SchemaService_DecodeRecords_Handler,
+		},
+		{
+			MethodName: "EncodeValues",
+			Handler:    _SchemaService_EncodeValues_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

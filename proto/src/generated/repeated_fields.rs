@@ -3,12 +3,13 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::AddOffsetsRequest>() { const FIELDS: &[Field] = &[inside(4, &[counted(5, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterConfigsRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterRolesRequest>() { const FIELDS: &[Field] = &[counted(1, "add", &[]), counted(2, "remove", &[])]; return FIELDS; }
-    if request == TypeId::of::<v1::CheckSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])])]; return FIELDS; }
+    if request == TypeId::of::<v1::CheckSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])]), counted(4, "imports", &[inside(2, &[counted(3, "references", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureSubjectRequest>() { const FIELDS: &[Field] = &[counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreatePartitionsRequest>() { const FIELDS: &[Field] = &[counted(3, "assignments", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CreateTopicsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[counted(4, "configs", &[]), counted(5, "assignments", &[])])]; return FIELDS; }
+    if request == TypeId::of::<v1::DecodeRecordsRequest>() { const FIELDS: &[Field] = &[records(1, "records", &[headers(3, "headers", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::DeleteGroupsRequest>() { const FIELDS: &[Field] = &[counted(1, "group_ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DeleteOffsetsRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DeleteRecordsRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
@@ -20,6 +21,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::DescribeTransactionsRequest>() { const FIELDS: &[Field] = &[counted(1, "transactional_ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DescribeUsageRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ElectLeadersRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::EncodeValuesRequest>() { const FIELDS: &[Field] = &[counted(4, "json", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchOffsetsRequest>() { const FIELDS: &[Field] = &[counted(4, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "partitions", &[])]), inside(3, &[counted(1, "partitions", &[])])]; return FIELDS; }

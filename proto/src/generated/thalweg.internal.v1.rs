@@ -288,7 +288,11 @@ pub struct CreateTransactionsTopicResponse {
 }
 /// Asks for the topic __schemas.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateSchemasTopicRequest {}
+pub struct CreateSchemasTopicRequest {
+    /// Create it although the metadata was lost once, and brokers that are down may have an earlier one.
+    #[prost(bool, tag = "1")]
+    pub is_forced: bool,
+}
 /// The topic exists.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSchemasTopicResponse {
@@ -3514,6 +3518,13 @@ pub struct SchemaRecord {
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
 }
+/// A copy of the registry in the object store.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SavedSchemas {
+    /// A record for each key.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<SchemaRecord>,
+}
 /// The stored form of a schema.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredSchema {
@@ -3529,6 +3540,9 @@ pub struct StoredSchema {
     /// The same for its normal form.
     #[prost(bytes = "bytes", tag = "4")]
     pub normal_fingerprint: ::prost::bytes::Bytes,
+    /// Whether it comes from another registry. A registration then also finds it by its normal form.
+    #[prost(bool, tag = "5")]
+    pub is_imported: bool,
 }
 /// The stored form of a subject's version, and of the highest id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2111,6 +2111,10 @@ pub struct Error {
     pub coordinator: ::core::option::Option<
         ::prost::alloc::boxed::Box<GroupCoordinator>,
     >,
+    /// The place of the record in the request or batch, from 0 on. Set with ERROR_CODE_INVALID_RECORD. A status has it
+    /// in the metadata of its ErrorInfo.
+    #[prost(uint32, optional, tag = "8")]
+    pub record_index: ::core::option::Option<u32>,
 }
 /// The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2364,6 +2368,9 @@ pub enum ErrorCode {
     IncompatibleSchema = 68,
     /// The version cannot be deleted, because another schema has a reference to it. Status FAILED_PRECONDITION.
     SchemaInUse = 69,
+    /// A record does not fit its schema. This attempt has written nothing. `record_index` tells which record. Status
+    /// INVALID_ARGUMENT.
+    InvalidRecord = 70,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2444,6 +2451,7 @@ impl ErrorCode {
             Self::InvalidSchema => "ERROR_CODE_INVALID_SCHEMA",
             Self::IncompatibleSchema => "ERROR_CODE_INCOMPATIBLE_SCHEMA",
             Self::SchemaInUse => "ERROR_CODE_SCHEMA_IN_USE",
+            Self::InvalidRecord => "ERROR_CODE_INVALID_RECORD",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2527,6 +2535,7 @@ impl ErrorCode {
             "ERROR_CODE_INVALID_SCHEMA" => Some(Self::InvalidSchema),
             "ERROR_CODE_INCOMPATIBLE_SCHEMA" => Some(Self::IncompatibleSchema),
             "ERROR_CODE_SCHEMA_IN_USE" => Some(Self::SchemaInUse),
+            "ERROR_CODE_INVALID_RECORD" => Some(Self::InvalidRecord),
             _ => None,
         }
     }
@@ -3911,6 +3920,1646 @@ pub mod producer_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// A schema.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Schema {
+    /// Its language.
+    #[prost(enumeration = "SchemaFormat", tag = "1")]
+    pub format: i32,
+    /// Its text. For Protobuf, this is a .proto file or a FileDescriptorProto in base64.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// The schemas that it uses. At most 100.
+    #[prost(message, repeated, tag = "3")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// A JSON object that clients define, or empty. If it is empty, a new version keeps that of the latest one.
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+    /// Like `metadata`, for the rules that Confluent's clients run.
+    #[prost(string, tag = "5")]
+    pub rule_set: ::prost::alloc::string::String,
+}
+/// Names a schema that another one uses.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// The name in the text: Avro's full name, the path of an import, or the address in a $ref.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The subject of the schema.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The number of its version. In a request, -1 means the latest one.
+    #[prost(int32, tag = "3")]
+    pub version: i32,
+}
+/// One version of a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaVersion {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version's number, from 1 on.
+    #[prost(int32, tag = "2")]
+    pub version: i32,
+    /// The schema's id. The same schema, with the same metadata and rules, gets the same id in all subjects.
+    #[prost(int32, tag = "3")]
+    pub id: i32,
+    /// The schema's GUID, in the text form of a UUID. It is a hash of the schema, or comes from an import.
+    #[prost(string, tag = "4")]
+    pub guid: ::prost::alloc::string::String,
+    /// The schema. Lists have only its format, unless they are asked for more.
+    #[prost(message, optional, tag = "5")]
+    pub schema: ::core::option::Option<Schema>,
+    /// Whether the version is soft-deleted.
+    #[prost(bool, tag = "6")]
+    pub is_deleted: bool,
+}
+/// The settings of a subject or of the registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubjectSettings {
+    /// What a new version must be compatible with.
+    #[prost(enumeration = "Compatibility", tag = "1")]
+    pub compatibility: i32,
+    /// Whether each registration counts as one with `normalize`.
+    #[prost(bool, optional, tag = "2")]
+    pub normalize: ::core::option::Option<bool>,
+    /// Which changes are allowed.
+    #[prost(enumeration = "SubjectMode", tag = "3")]
+    pub mode: i32,
+}
+/// A schema for a subject.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterSchemaRequest {
+    /// The subject: 1 to 512 bytes without control characters.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema: at most 1 MiB.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// Store the normal form, in which keys, imports, options and Protobuf's fields are sorted.
+    #[prost(bool, tag = "3")]
+    pub normalize: bool,
+    /// Only for an import, which needs it: the schema's id.
+    #[prost(int32, optional, tag = "4")]
+    pub id: ::core::option::Option<i32>,
+    /// The version's number. Outside of an import, the call fails unless this is the next number.
+    #[prost(int32, optional, tag = "5")]
+    pub version: ::core::option::Option<i32>,
+    /// Only for an import: the schema's GUID. Empty: it is computed.
+    #[prost(string, tag = "6")]
+    pub guid: ::prost::alloc::string::String,
+}
+/// The result of a registration.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterSchemaResponse {
+    /// The version that has the schema.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// Whether this call has added it.
+    #[prost(bool, tag = "2")]
+    pub is_new: bool,
+}
+/// A schema to look for. If no version has the same text, normal forms are compared.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindSchemaRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// Also find soft-deleted versions.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+    /// Return a Protobuf schema as a FileDescriptorProto in base64.
+    #[prost(bool, tag = "4")]
+    pub as_descriptor: bool,
+}
+/// The version that was found.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindSchemaResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+}
+/// A schema to check.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckSchemaRequest {
+    /// The subject. If it has no versions, each valid schema is compatible.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+    /// The only version to compare with, or -1 for the latest one. Absent: those that a registration compares with.
+    #[prost(int32, optional, tag = "3")]
+    pub version: ::core::option::Option<i32>,
+    /// Check as if these were registered first, in this order. A reference to version -1 of their subjects means them.
+    /// At most 100.
+    #[prost(message, repeated, tag = "4")]
+    pub imports: ::prost::alloc::vec::Vec<SchemaImport>,
+}
+/// A schema that a checked one uses, and that may not be registered yet.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SchemaImport {
+    /// Its subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "2")]
+    pub schema: ::core::option::Option<Schema>,
+}
+/// The result of a check.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckSchemaResponse {
+    /// Why the schema is not compatible: the first 10 reasons. Empty if it is compatible.
+    #[prost(string, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Names a schema.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaRequest {
+    /// Its id. Not used if `guid` is set.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// Its GUID.
+    #[prost(string, tag = "2")]
+    pub guid: ::prost::alloc::string::String,
+    /// Return a Protobuf schema as a FileDescriptorProto in base64.
+    #[prost(bool, tag = "3")]
+    pub as_descriptor: bool,
+}
+/// A schema with its names.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaResponse {
+    /// Its id.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// Its GUID.
+    #[prost(string, tag = "2")]
+    pub guid: ::prost::alloc::string::String,
+    /// The schema.
+    #[prost(message, optional, tag = "3")]
+    pub schema: ::core::option::Option<Schema>,
+}
+/// Names a version.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSchemaVersionRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version's number. Absent or -1: the latest one.
+    #[prost(int32, optional, tag = "2")]
+    pub version: ::core::option::Option<i32>,
+    /// Also return a soft-deleted version.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+    /// Return a Protobuf schema as a FileDescriptorProto in base64.
+    #[prost(bool, tag = "4")]
+    pub as_descriptor: bool,
+    /// Also return `referenced_by`.
+    #[prost(bool, tag = "5")]
+    pub with_referenced_by: bool,
+}
+/// One version.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSchemaVersionResponse {
+    /// The version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<SchemaVersion>,
+    /// The ids of the schemas that have a reference to it, and are not deleted.
+    #[prost(int32, repeated, tag = "2")]
+    pub referenced_by: ::prost::alloc::vec::Vec<i32>,
+}
+/// Selects versions. All conditions must hold.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchemaVersionsRequest {
+    /// Only this subject. Empty: all.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Only subjects that begin with this text.
+    #[prost(string, tag = "2")]
+    pub subject_prefix: ::prost::alloc::string::String,
+    /// Only versions with this schema.
+    #[prost(int32, optional, tag = "3")]
+    pub id: ::core::option::Option<i32>,
+    /// Also list soft-deleted versions.
+    #[prost(bool, tag = "4")]
+    pub include_deleted: bool,
+    /// Only the latest version of each subject. It is a deleted one only if all are deleted.
+    #[prost(bool, tag = "5")]
+    pub latest_only: bool,
+    /// Return the whole schemas.
+    #[prost(bool, tag = "6")]
+    pub with_schemas: bool,
+    /// For the next page: the subject of the last version of this page.
+    #[prost(string, tag = "7")]
+    pub after_subject: ::prost::alloc::string::String,
+    /// For the next page: the number of that version.
+    #[prost(int32, tag = "8")]
+    pub after_version: i32,
+}
+/// One page of versions: at most 10,000, and about 2 MiB.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchemaVersionsResponse {
+    /// The versions.
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
+    /// Whether there is another page.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// Names the versions to delete. A soft deletion hides them from lists and checks, and their ids still work.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemaVersionsRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version's number. Absent: all versions.
+    #[prost(int32, optional, tag = "2")]
+    pub version: ::core::option::Option<i32>,
+    /// Remove versions that are soft-deleted. A schema is removed with its last version, and its records can then no
+    /// longer be read. With all versions, the subject's settings are removed too.
+    #[prost(bool, tag = "3")]
+    pub permanent: bool,
+}
+/// The result of a deletion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemaVersionsResponse {
+    /// The numbers of the deleted versions.
+    #[prost(int32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<i32>,
+}
+/// Names a subject.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSubjectRequest {
+    /// The subject. Empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+}
+/// The settings of a subject or of the registry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeSubjectResponse {
+    /// Those that are set on it.
+    #[prost(message, optional, tag = "1")]
+    pub own: ::core::option::Option<SubjectSettings>,
+    /// Those that apply: its own, then those of the registry, then the defaults.
+    #[prost(message, optional, tag = "2")]
+    pub effective: ::core::option::Option<SubjectSettings>,
+}
+/// Changes of settings: all or none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigureSubjectRequest {
+    /// The subject. Empty: the registry.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The new values. Settings without a value stay.
+    #[prost(message, optional, tag = "2")]
+    pub set: ::core::option::Option<SubjectSettings>,
+    /// The settings to remove first: compatibility, normalize or mode.
+    #[prost(string, repeated, tag = "3")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Allow the mode IMPORT although there are versions.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+    /// After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
+    /// there is no topic to wait for. It has no effect if the topic exists. It needs the right to alter the cluster.
+    #[prost(bool, tag = "5")]
+    pub begin_empty: bool,
+}
+/// The result of a change of settings.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigureSubjectResponse {
+    /// The settings before the change.
+    #[prost(message, optional, tag = "1")]
+    pub before: ::core::option::Option<DescribeSubjectResponse>,
+    /// The settings after it.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<DescribeSubjectResponse>,
+}
+/// Records to decode.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DecodeRecordsRequest {
+    /// The records. Only their keys, values and headers are read.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+}
+/// The first records of the request, decoded. Ask again for the others.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DecodeRecordsResponse {
+    /// At least one record, and more up to about 2 MiB.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<DecodedRecord>,
+}
+/// The key and the value of a record as JSON.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecodedRecord {
+    /// The key. Absent: it is null, or names no schema.
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<DecodedData>,
+    /// The value. Absent: it is null.
+    #[prost(message, optional, tag = "2")]
+    pub value: ::core::option::Option<DecodedData>,
+}
+/// A key or a value as JSON, or the reason why it does not decode.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DecodedData {
+    /// JSON in one line, at most 16 MiB. Numbers have all their digits. Empty: see `problem`.
+    #[prost(string, tag = "1")]
+    pub json: ::prost::alloc::string::String,
+    /// Why the data does not decode.
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+    /// The id of the schema that the data names.
+    #[prost(int32, optional, tag = "3")]
+    pub schema_id: ::core::option::Option<i32>,
+    /// The format of that schema, if the schema is known.
+    #[prost(enumeration = "SchemaFormat", tag = "4")]
+    pub format: i32,
+}
+/// JSON to encode.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EncodeValuesRequest {
+    /// The subject.
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version's number. Absent or -1: the latest one.
+    #[prost(int32, optional, tag = "2")]
+    pub version: ::core::option::Option<i32>,
+    /// For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// One JSON text for each key or value.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub json: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The first texts of the request, encoded. Ask again for the others, with `version`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EncodeValuesResponse {
+    /// At least one key or value, and more up to about 2 MiB. Each begins with the schema's id.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The schema's id.
+    #[prost(int32, tag = "2")]
+    pub id: i32,
+    /// The number of the version that was used.
+    #[prost(int32, tag = "3")]
+    pub version: i32,
+}
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SchemaFormat {
+    /// The same as SCHEMA_FORMAT_AVRO.
+    Unspecified = 0,
+    /// Apache Avro.
+    Avro = 1,
+    /// Protocol Buffers.
+    Protobuf = 2,
+    /// JSON Schema.
+    Json = 3,
+}
+impl SchemaFormat {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SCHEMA_FORMAT_UNSPECIFIED",
+            Self::Avro => "SCHEMA_FORMAT_AVRO",
+            Self::Protobuf => "SCHEMA_FORMAT_PROTOBUF",
+            Self::Json => "SCHEMA_FORMAT_JSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SCHEMA_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
+            "SCHEMA_FORMAT_AVRO" => Some(Self::Avro),
+            "SCHEMA_FORMAT_PROTOBUF" => Some(Self::Protobuf),
+            "SCHEMA_FORMAT_JSON" => Some(Self::Json),
+            _ => None,
+        }
+    }
+}
+/// What a new version must be compatible with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Compatibility {
+    /// Not set.
+    Unspecified = 0,
+    /// Nothing is checked.
+    None = 1,
+    /// The new version can read data of the latest one. This is the default.
+    Backward = 2,
+    /// The new version can read data of all versions.
+    BackwardTransitive = 3,
+    /// The latest version can read data of the new one.
+    Forward = 4,
+    /// All versions can read data of the new one.
+    ForwardTransitive = 5,
+    /// Both BACKWARD and FORWARD.
+    Full = 6,
+    /// Both BACKWARD_TRANSITIVE and FORWARD_TRANSITIVE.
+    FullTransitive = 7,
+}
+impl Compatibility {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "COMPATIBILITY_UNSPECIFIED",
+            Self::None => "COMPATIBILITY_NONE",
+            Self::Backward => "COMPATIBILITY_BACKWARD",
+            Self::BackwardTransitive => "COMPATIBILITY_BACKWARD_TRANSITIVE",
+            Self::Forward => "COMPATIBILITY_FORWARD",
+            Self::ForwardTransitive => "COMPATIBILITY_FORWARD_TRANSITIVE",
+            Self::Full => "COMPATIBILITY_FULL",
+            Self::FullTransitive => "COMPATIBILITY_FULL_TRANSITIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "COMPATIBILITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "COMPATIBILITY_NONE" => Some(Self::None),
+            "COMPATIBILITY_BACKWARD" => Some(Self::Backward),
+            "COMPATIBILITY_BACKWARD_TRANSITIVE" => Some(Self::BackwardTransitive),
+            "COMPATIBILITY_FORWARD" => Some(Self::Forward),
+            "COMPATIBILITY_FORWARD_TRANSITIVE" => Some(Self::ForwardTransitive),
+            "COMPATIBILITY_FULL" => Some(Self::Full),
+            "COMPATIBILITY_FULL_TRANSITIVE" => Some(Self::FullTransitive),
+            _ => None,
+        }
+    }
+}
+/// Which changes a subject allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SubjectMode {
+    /// Not set.
+    Unspecified = 0,
+    /// All but imports. This is the default.
+    Readwrite = 1,
+    /// None.
+    Readonly = 2,
+    /// None. As the mode of the registry, it also applies to subjects with a mode of their own.
+    ReadonlyOverride = 3,
+    /// New versions bring their own id, and are not checked for compatibility.
+    Import = 4,
+}
+impl SubjectMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SUBJECT_MODE_UNSPECIFIED",
+            Self::Readwrite => "SUBJECT_MODE_READWRITE",
+            Self::Readonly => "SUBJECT_MODE_READONLY",
+            Self::ReadonlyOverride => "SUBJECT_MODE_READONLY_OVERRIDE",
+            Self::Import => "SUBJECT_MODE_IMPORT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SUBJECT_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SUBJECT_MODE_READWRITE" => Some(Self::Readwrite),
+            "SUBJECT_MODE_READONLY" => Some(Self::Readonly),
+            "SUBJECT_MODE_READONLY_OVERRIDE" => Some(Self::ReadonlyOverride),
+            "SUBJECT_MODE_IMPORT" => Some(Self::Import),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod schema_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
+    /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
+    ///
+    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
+    #[derive(Debug, Clone)]
+    pub struct SchemaServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SchemaServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SchemaServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SchemaServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SchemaServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Adds a schema to a subject as its next version. If the subject has the schema already, returns that version.
+        /// Errors: INVALID_SCHEMA, INCOMPATIBLE_SCHEMA, MESSAGE_TOO_LARGE, POLICY_VIOLATION (the mode forbids it, the id
+        /// or version of an import is taken, or the registry is full).
+        pub async fn register_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/RegisterSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "RegisterSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Finds the version of a subject that has a schema.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_SCHEMA.
+        pub async fn find_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/FindSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "FindSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Tells whether a schema is compatible with a subject. Changes nothing.
+        /// Errors: INVALID_SCHEMA. With a version's number also UNKNOWN_SCHEMA.
+        pub async fn check_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/CheckSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "CheckSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the schema with an id or a GUID. A broker that knows the schema answers also without a coordinator.
+        /// Errors: UNKNOWN_SCHEMA.
+        pub async fn get_schema(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/GetSchema",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchema"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns one version of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
+        pub async fn get_schema_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/GetSchemaVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchemaVersion"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the versions that the caller may read, ordered by subject and number.
+        pub async fn list_schema_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemaVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/ListSchemaVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.SchemaService", "ListSchemaVersions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes one or all versions of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
+        /// deletion comes before the soft one).
+        pub async fn delete_schema_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemaVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/DeleteSchemaVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.SchemaService", "DeleteSchemaVersions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the settings of a subject, or of the whole registry. The subject need not exist.
+        pub async fn describe_subject(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/DescribeSubject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "DescribeSubject"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the settings of a subject, or of the whole registry. The subject need not exist.
+        /// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
+        pub async fn configure_subject(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfigureSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureSubjectResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/ConfigureSubject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "ConfigureSubject"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Turns the keys and values of records into JSON, with the schemas that they name.
+        pub async fn decode_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DecodeRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecodeRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/DecodeRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "DecodeRecords"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Turns JSON into keys or values that name a schema of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+        pub async fn encode_values(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EncodeValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EncodeValuesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.SchemaService/EncodeValues",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "EncodeValues"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod schema_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SchemaServiceServer.
+    #[async_trait]
+    pub trait SchemaService: std::marker::Send + std::marker::Sync + 'static {
+        /// Adds a schema to a subject as its next version. If the subject has the schema already, returns that version.
+        /// Errors: INVALID_SCHEMA, INCOMPATIBLE_SCHEMA, MESSAGE_TOO_LARGE, POLICY_VIOLATION (the mode forbids it, the id
+        /// or version of an import is taken, or the registry is full).
+        async fn register_schema(
+            &self,
+            request: tonic::Request<super::RegisterSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Finds the version of a subject that has a schema.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_SCHEMA.
+        async fn find_schema(
+            &self,
+            request: tonic::Request<super::FindSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Tells whether a schema is compatible with a subject. Changes nothing.
+        /// Errors: INVALID_SCHEMA. With a version's number also UNKNOWN_SCHEMA.
+        async fn check_schema(
+            &self,
+            request: tonic::Request<super::CheckSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns the schema with an id or a GUID. A broker that knows the schema answers also without a coordinator.
+        /// Errors: UNKNOWN_SCHEMA.
+        async fn get_schema(
+            &self,
+            request: tonic::Request<super::GetSchemaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        >;
+        /// Returns one version of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
+        async fn get_schema_version(
+            &self,
+            request: tonic::Request<super::GetSchemaVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        >;
+        /// Lists the versions that the caller may read, ordered by subject and number.
+        async fn list_schema_versions(
+            &self,
+            request: tonic::Request<super::ListSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemaVersionsResponse>,
+            tonic::Status,
+        >;
+        /// Deletes one or all versions of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
+        /// deletion comes before the soft one).
+        async fn delete_schema_versions(
+            &self,
+            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemaVersionsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the settings of a subject, or of the whole registry. The subject need not exist.
+        async fn describe_subject(
+            &self,
+            request: tonic::Request<super::DescribeSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        >;
+        /// Changes the settings of a subject, or of the whole registry. The subject need not exist.
+        /// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
+        async fn configure_subject(
+            &self,
+            request: tonic::Request<super::ConfigureSubjectRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureSubjectResponse>,
+            tonic::Status,
+        >;
+        /// Turns the keys and values of records into JSON, with the schemas that they name.
+        async fn decode_records(
+            &self,
+            request: tonic::Request<super::DecodeRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DecodeRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Turns JSON into keys or values that name a schema of a subject.
+        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+        async fn encode_values(
+            &self,
+            request: tonic::Request<super::EncodeValuesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EncodeValuesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
+    /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
+    ///
+    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
+    #[derive(Debug)]
+    pub struct SchemaServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SchemaServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemaServiceServer<T>
+    where
+        T: SchemaService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/thalweg.v1.SchemaService/RegisterSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
+                    for RegisterSchemaSvc<T> {
+                        type Response = super::RegisterSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::register_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/FindSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::FindSchemaRequest>
+                    for FindSchemaSvc<T> {
+                        type Response = super::FindSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FindSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::find_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/CheckSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::CheckSchemaRequest>
+                    for CheckSchemaSvc<T> {
+                        type Response = super::CheckSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::check_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/GetSchema" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::GetSchemaRequest>
+                    for GetSchemaSvc<T> {
+                        type Response = super::GetSchemaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/GetSchemaVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSchemaVersionSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
+                    for GetSchemaVersionSvc<T> {
+                        type Response = super::GetSchemaVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSchemaVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::get_schema_version(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSchemaVersionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/ListSchemaVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::ListSchemaVersionsRequest>
+                    for ListSchemaVersionsSvc<T> {
+                        type Response = super::ListSchemaVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchemaVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::list_schema_versions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchemaVersionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/DeleteSchemaVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::DeleteSchemaVersionsRequest>
+                    for DeleteSchemaVersionsSvc<T> {
+                        type Response = super::DeleteSchemaVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::delete_schema_versions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSchemaVersionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/DescribeSubject" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeSubjectSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::DescribeSubjectRequest>
+                    for DescribeSubjectSvc<T> {
+                        type Response = super::DescribeSubjectResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeSubjectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::describe_subject(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeSubjectSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/ConfigureSubject" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfigureSubjectSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::ConfigureSubjectRequest>
+                    for ConfigureSubjectSvc<T> {
+                        type Response = super::ConfigureSubjectResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfigureSubjectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::configure_subject(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfigureSubjectSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/DecodeRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct DecodeRecordsSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::DecodeRecordsRequest>
+                    for DecodeRecordsSvc<T> {
+                        type Response = super::DecodeRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DecodeRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::decode_records(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DecodeRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.SchemaService/EncodeValues" => {
+                    #[allow(non_camel_case_types)]
+                    struct EncodeValuesSvc<T: SchemaService>(pub Arc<T>);
+                    impl<
+                        T: SchemaService,
+                    > tonic::server::UnaryService<super::EncodeValuesRequest>
+                    for EncodeValuesSvc<T> {
+                        type Response = super::EncodeValuesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EncodeValuesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SchemaService>::encode_values(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EncodeValuesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SchemaServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.v1.SchemaService";
+    impl<T> tonic::server::NamedService for SchemaServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// One long poll.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchRequest {
@@ -4347,6 +5996,9 @@ pub struct SearchRequest {
     /// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
     #[prost(uint32, optional, tag = "10")]
     pub max_time_ms: ::core::option::Option<u32>,
+    /// Decode keys and values that name a schema. The filter then sees their JSON.
+    #[prost(bool, tag = "11")]
+    pub decode: bool,
 }
 /// Offsets of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4402,6 +6054,9 @@ pub struct FoundRecord {
     /// Whether it counts for readers of committed records.
     #[prost(enumeration = "RecordOutcome", tag = "2")]
     pub outcome: i32,
+    /// With `decode`: the key and the value as JSON.
+    #[prost(message, optional, tag = "3")]
+    pub decoded: ::core::option::Option<DecodedRecord>,
 }
 /// The format in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -6026,6 +7681,9 @@ pub struct RestoreStoredTopicRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Do not add the saved schemas to the registry. The records' ids may then name no schema, or another one.
+    #[prost(bool, tag = "6")]
+    pub without_schemas: bool,
 }
 /// What was restored.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6046,6 +7704,9 @@ pub struct RestoreStoredTopicResponse {
     /// it. The newest records and the offsets of groups can then be those of either.
     #[prost(bool, tag = "5")]
     pub is_folder_shared: bool,
+    /// The number of saved schemas that were added to the registry.
+    #[prost(uint32, tag = "6")]
+    pub schema_count: u32,
 }
 /// The restored records of a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12930,1401 +14591,6 @@ pub mod queue_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.v1.QueueService";
     impl<T> tonic::server::NamedService for QueueServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-/// A schema.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Schema {
-    /// Its language.
-    #[prost(enumeration = "SchemaFormat", tag = "1")]
-    pub format: i32,
-    /// Its text. For Protobuf, this is a .proto file or a FileDescriptorProto in base64.
-    #[prost(string, tag = "2")]
-    pub text: ::prost::alloc::string::String,
-    /// The schemas that it uses. At most 100.
-    #[prost(message, repeated, tag = "3")]
-    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
-    /// A JSON object that clients define, or empty. If it is empty, a new version keeps that of the latest one.
-    #[prost(string, tag = "4")]
-    pub metadata: ::prost::alloc::string::String,
-    /// Like `metadata`, for the rules that Confluent's clients run.
-    #[prost(string, tag = "5")]
-    pub rule_set: ::prost::alloc::string::String,
-}
-/// Names a schema that another one uses.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SchemaReference {
-    /// The name in the text: Avro's full name, the path of an import, or the address in a $ref.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The subject of the schema.
-    #[prost(string, tag = "2")]
-    pub subject: ::prost::alloc::string::String,
-    /// The number of its version. In a request, -1 means the latest one.
-    #[prost(int32, tag = "3")]
-    pub version: i32,
-}
-/// One version of a subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SchemaVersion {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version's number, from 1 on.
-    #[prost(int32, tag = "2")]
-    pub version: i32,
-    /// The schema's id. The same schema, with the same metadata and rules, gets the same id in all subjects.
-    #[prost(int32, tag = "3")]
-    pub id: i32,
-    /// The schema's GUID, in the text form of a UUID. It is a hash of the schema, or comes from an import.
-    #[prost(string, tag = "4")]
-    pub guid: ::prost::alloc::string::String,
-    /// The schema. Lists have only its format, unless they are asked for more.
-    #[prost(message, optional, tag = "5")]
-    pub schema: ::core::option::Option<Schema>,
-    /// Whether the version is soft-deleted.
-    #[prost(bool, tag = "6")]
-    pub is_deleted: bool,
-}
-/// The settings of a subject or of the registry.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SubjectSettings {
-    /// What a new version must be compatible with.
-    #[prost(enumeration = "Compatibility", tag = "1")]
-    pub compatibility: i32,
-    /// Whether each registration counts as one with `normalize`.
-    #[prost(bool, optional, tag = "2")]
-    pub normalize: ::core::option::Option<bool>,
-    /// Which changes are allowed.
-    #[prost(enumeration = "SubjectMode", tag = "3")]
-    pub mode: i32,
-}
-/// A schema for a subject.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RegisterSchemaRequest {
-    /// The subject: 1 to 512 bytes without control characters.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema: at most 1 MiB.
-    #[prost(message, optional, tag = "2")]
-    pub schema: ::core::option::Option<Schema>,
-    /// Store the normal form, in which keys, imports, options and Protobuf's fields are sorted.
-    #[prost(bool, tag = "3")]
-    pub normalize: bool,
-    /// Only for an import, which needs it: the schema's id.
-    #[prost(int32, optional, tag = "4")]
-    pub id: ::core::option::Option<i32>,
-    /// The version's number. Outside of an import, the call fails unless this is the next number.
-    #[prost(int32, optional, tag = "5")]
-    pub version: ::core::option::Option<i32>,
-    /// Only for an import: the schema's GUID. Empty: it is computed.
-    #[prost(string, tag = "6")]
-    pub guid: ::prost::alloc::string::String,
-}
-/// The result of a registration.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RegisterSchemaResponse {
-    /// The version that has the schema.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-    /// Whether this call has added it.
-    #[prost(bool, tag = "2")]
-    pub is_new: bool,
-}
-/// A schema to look for. If no version has the same text, normal forms are compared.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FindSchemaRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "2")]
-    pub schema: ::core::option::Option<Schema>,
-    /// Also find soft-deleted versions.
-    #[prost(bool, tag = "3")]
-    pub include_deleted: bool,
-    /// Return a Protobuf schema as a FileDescriptorProto in base64.
-    #[prost(bool, tag = "4")]
-    pub as_descriptor: bool,
-}
-/// The version that was found.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FindSchemaResponse {
-    /// The version.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-}
-/// A schema to check.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CheckSchemaRequest {
-    /// The subject. If it has no versions, each valid schema is compatible.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "2")]
-    pub schema: ::core::option::Option<Schema>,
-    /// The only version to compare with, or -1 for the latest one. Absent: those that a registration compares with.
-    #[prost(int32, optional, tag = "3")]
-    pub version: ::core::option::Option<i32>,
-}
-/// The result of a check.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckSchemaResponse {
-    /// Why the schema is not compatible: the first 10 reasons. Empty if it is compatible.
-    #[prost(string, repeated, tag = "1")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Names a schema.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetSchemaRequest {
-    /// Its id. Not used if `guid` is set.
-    #[prost(int32, tag = "1")]
-    pub id: i32,
-    /// Its GUID.
-    #[prost(string, tag = "2")]
-    pub guid: ::prost::alloc::string::String,
-    /// Return a Protobuf schema as a FileDescriptorProto in base64.
-    #[prost(bool, tag = "3")]
-    pub as_descriptor: bool,
-}
-/// A schema with its names.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetSchemaResponse {
-    /// Its id.
-    #[prost(int32, tag = "1")]
-    pub id: i32,
-    /// Its GUID.
-    #[prost(string, tag = "2")]
-    pub guid: ::prost::alloc::string::String,
-    /// The schema.
-    #[prost(message, optional, tag = "3")]
-    pub schema: ::core::option::Option<Schema>,
-}
-/// Names a version.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetSchemaVersionRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version's number. Absent or -1: the latest one.
-    #[prost(int32, optional, tag = "2")]
-    pub version: ::core::option::Option<i32>,
-    /// Also return a soft-deleted version.
-    #[prost(bool, tag = "3")]
-    pub include_deleted: bool,
-    /// Return a Protobuf schema as a FileDescriptorProto in base64.
-    #[prost(bool, tag = "4")]
-    pub as_descriptor: bool,
-    /// Also return `referenced_by`.
-    #[prost(bool, tag = "5")]
-    pub with_referenced_by: bool,
-}
-/// One version.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GetSchemaVersionResponse {
-    /// The version.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<SchemaVersion>,
-    /// The ids of the schemas that have a reference to it, and are not deleted.
-    #[prost(int32, repeated, tag = "2")]
-    pub referenced_by: ::prost::alloc::vec::Vec<i32>,
-}
-/// Selects versions. All conditions must hold.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListSchemaVersionsRequest {
-    /// Only this subject. Empty: all.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// Only subjects that begin with this text.
-    #[prost(string, tag = "2")]
-    pub subject_prefix: ::prost::alloc::string::String,
-    /// Only versions with this schema.
-    #[prost(int32, optional, tag = "3")]
-    pub id: ::core::option::Option<i32>,
-    /// Also list soft-deleted versions.
-    #[prost(bool, tag = "4")]
-    pub include_deleted: bool,
-    /// Only the latest version of each subject. It is a deleted one only if all are deleted.
-    #[prost(bool, tag = "5")]
-    pub latest_only: bool,
-    /// Return the whole schemas.
-    #[prost(bool, tag = "6")]
-    pub with_schemas: bool,
-    /// For the next page: the subject of the last version of this page.
-    #[prost(string, tag = "7")]
-    pub after_subject: ::prost::alloc::string::String,
-    /// For the next page: the number of that version.
-    #[prost(int32, tag = "8")]
-    pub after_version: i32,
-}
-/// One page of versions: at most 10,000, and about 2 MiB.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListSchemaVersionsResponse {
-    /// The versions.
-    #[prost(message, repeated, tag = "1")]
-    pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
-    /// Whether there is another page.
-    #[prost(bool, tag = "2")]
-    pub has_more: bool,
-}
-/// Names the versions to delete. A soft deletion hides them from lists and checks, and their ids still work.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteSchemaVersionsRequest {
-    /// The subject.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The version's number. Absent: all versions.
-    #[prost(int32, optional, tag = "2")]
-    pub version: ::core::option::Option<i32>,
-    /// Remove versions that are soft-deleted. A schema is removed with its last version, and its records can then no
-    /// longer be read. With all versions, the subject's settings are removed too.
-    #[prost(bool, tag = "3")]
-    pub permanent: bool,
-}
-/// The result of a deletion.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteSchemaVersionsResponse {
-    /// The numbers of the deleted versions.
-    #[prost(int32, repeated, tag = "1")]
-    pub versions: ::prost::alloc::vec::Vec<i32>,
-}
-/// Names a subject.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeSubjectRequest {
-    /// The subject. Empty: the registry.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-}
-/// The settings of a subject or of the registry.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeSubjectResponse {
-    /// Those that are set on it.
-    #[prost(message, optional, tag = "1")]
-    pub own: ::core::option::Option<SubjectSettings>,
-    /// Those that apply: its own, then those of the registry, then the defaults.
-    #[prost(message, optional, tag = "2")]
-    pub effective: ::core::option::Option<SubjectSettings>,
-}
-/// Changes of settings: all or none.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ConfigureSubjectRequest {
-    /// The subject. Empty: the registry.
-    #[prost(string, tag = "1")]
-    pub subject: ::prost::alloc::string::String,
-    /// The new values. Settings without a value stay.
-    #[prost(message, optional, tag = "2")]
-    pub set: ::core::option::Option<SubjectSettings>,
-    /// The settings to remove first: compatibility, normalize or mode.
-    #[prost(string, repeated, tag = "3")]
-    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Allow the mode IMPORT although there are versions.
-    #[prost(bool, tag = "4")]
-    pub force: bool,
-}
-/// The result of a change of settings.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ConfigureSubjectResponse {
-    /// The settings before the change.
-    #[prost(message, optional, tag = "1")]
-    pub before: ::core::option::Option<DescribeSubjectResponse>,
-    /// The settings after it.
-    #[prost(message, optional, tag = "2")]
-    pub after: ::core::option::Option<DescribeSubjectResponse>,
-}
-/// The language of a schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum SchemaFormat {
-    /// The same as SCHEMA_FORMAT_AVRO.
-    Unspecified = 0,
-    /// Apache Avro.
-    Avro = 1,
-    /// Protocol Buffers.
-    Protobuf = 2,
-    /// JSON Schema.
-    Json = 3,
-}
-impl SchemaFormat {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SCHEMA_FORMAT_UNSPECIFIED",
-            Self::Avro => "SCHEMA_FORMAT_AVRO",
-            Self::Protobuf => "SCHEMA_FORMAT_PROTOBUF",
-            Self::Json => "SCHEMA_FORMAT_JSON",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SCHEMA_FORMAT_UNSPECIFIED" => Some(Self::Unspecified),
-            "SCHEMA_FORMAT_AVRO" => Some(Self::Avro),
-            "SCHEMA_FORMAT_PROTOBUF" => Some(Self::Protobuf),
-            "SCHEMA_FORMAT_JSON" => Some(Self::Json),
-            _ => None,
-        }
-    }
-}
-/// What a new version must be compatible with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Compatibility {
-    /// Not set.
-    Unspecified = 0,
-    /// Nothing is checked.
-    None = 1,
-    /// The new version can read data of the latest one. This is the default.
-    Backward = 2,
-    /// The new version can read data of all versions.
-    BackwardTransitive = 3,
-    /// The latest version can read data of the new one.
-    Forward = 4,
-    /// All versions can read data of the new one.
-    ForwardTransitive = 5,
-    /// Both BACKWARD and FORWARD.
-    Full = 6,
-    /// Both BACKWARD_TRANSITIVE and FORWARD_TRANSITIVE.
-    FullTransitive = 7,
-}
-impl Compatibility {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "COMPATIBILITY_UNSPECIFIED",
-            Self::None => "COMPATIBILITY_NONE",
-            Self::Backward => "COMPATIBILITY_BACKWARD",
-            Self::BackwardTransitive => "COMPATIBILITY_BACKWARD_TRANSITIVE",
-            Self::Forward => "COMPATIBILITY_FORWARD",
-            Self::ForwardTransitive => "COMPATIBILITY_FORWARD_TRANSITIVE",
-            Self::Full => "COMPATIBILITY_FULL",
-            Self::FullTransitive => "COMPATIBILITY_FULL_TRANSITIVE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "COMPATIBILITY_UNSPECIFIED" => Some(Self::Unspecified),
-            "COMPATIBILITY_NONE" => Some(Self::None),
-            "COMPATIBILITY_BACKWARD" => Some(Self::Backward),
-            "COMPATIBILITY_BACKWARD_TRANSITIVE" => Some(Self::BackwardTransitive),
-            "COMPATIBILITY_FORWARD" => Some(Self::Forward),
-            "COMPATIBILITY_FORWARD_TRANSITIVE" => Some(Self::ForwardTransitive),
-            "COMPATIBILITY_FULL" => Some(Self::Full),
-            "COMPATIBILITY_FULL_TRANSITIVE" => Some(Self::FullTransitive),
-            _ => None,
-        }
-    }
-}
-/// Which changes a subject allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum SubjectMode {
-    /// Not set.
-    Unspecified = 0,
-    /// All but imports. This is the default.
-    Readwrite = 1,
-    /// None.
-    Readonly = 2,
-    /// None. As the mode of the registry, it also applies to subjects with a mode of their own.
-    ReadonlyOverride = 3,
-    /// New versions bring their own id, and are not checked for compatibility.
-    Import = 4,
-}
-impl SubjectMode {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "SUBJECT_MODE_UNSPECIFIED",
-            Self::Readwrite => "SUBJECT_MODE_READWRITE",
-            Self::Readonly => "SUBJECT_MODE_READONLY",
-            Self::ReadonlyOverride => "SUBJECT_MODE_READONLY_OVERRIDE",
-            Self::Import => "SUBJECT_MODE_IMPORT",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "SUBJECT_MODE_UNSPECIFIED" => Some(Self::Unspecified),
-            "SUBJECT_MODE_READWRITE" => Some(Self::Readwrite),
-            "SUBJECT_MODE_READONLY" => Some(Self::Readonly),
-            "SUBJECT_MODE_READONLY_OVERRIDE" => Some(Self::ReadonlyOverride),
-            "SUBJECT_MODE_IMPORT" => Some(Self::Import),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod schema_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
-    /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
-    ///
-    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
-    /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
-    #[derive(Debug, Clone)]
-    pub struct SchemaServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl SchemaServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> SchemaServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> SchemaServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            SchemaServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Adds a schema to a subject as its next version. If the subject has the schema already, returns that version.
-        /// Errors: INVALID_SCHEMA, INCOMPATIBLE_SCHEMA, MESSAGE_TOO_LARGE, POLICY_VIOLATION (the mode forbids it, the id
-        /// or version of an import is taken, or the registry is full).
-        pub async fn register_schema(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterSchemaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/RegisterSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "RegisterSchema"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Finds the version of a subject that has a schema.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_SCHEMA.
-        pub async fn find_schema(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FindSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindSchemaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/FindSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "FindSchema"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Tells whether a schema is compatible with a subject. Changes nothing.
-        /// Errors: INVALID_SCHEMA. With a version's number also UNKNOWN_SCHEMA.
-        pub async fn check_schema(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CheckSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckSchemaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/CheckSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "CheckSchema"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the schema with an id or a GUID. A broker that knows the schema answers also without a coordinator.
-        /// Errors: UNKNOWN_SCHEMA.
-        pub async fn get_schema(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSchemaResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/GetSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchema"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns one version of a subject.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
-        pub async fn get_schema_version(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetSchemaVersionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSchemaVersionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/GetSchemaVersion",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "GetSchemaVersion"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the versions that the caller may read, ordered by subject and number.
-        pub async fn list_schema_versions(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListSchemaVersionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchemaVersionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/ListSchemaVersions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.SchemaService", "ListSchemaVersions"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes one or all versions of a subject.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
-        /// deletion comes before the soft one).
-        pub async fn delete_schema_versions(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteSchemaVersionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteSchemaVersionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/DeleteSchemaVersions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("thalweg.v1.SchemaService", "DeleteSchemaVersions"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the settings of a subject, or of the whole registry. The subject need not exist.
-        pub async fn describe_subject(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeSubjectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeSubjectResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/DescribeSubject",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "DescribeSubject"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes the settings of a subject, or of the whole registry. The subject need not exist.
-        /// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
-        pub async fn configure_subject(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ConfigureSubjectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ConfigureSubjectResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/thalweg.v1.SchemaService/ConfigureSubject",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("thalweg.v1.SchemaService", "ConfigureSubject"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod schema_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SchemaServiceServer.
-    #[async_trait]
-    pub trait SchemaService: std::marker::Send + std::marker::Sync + 'static {
-        /// Adds a schema to a subject as its next version. If the subject has the schema already, returns that version.
-        /// Errors: INVALID_SCHEMA, INCOMPATIBLE_SCHEMA, MESSAGE_TOO_LARGE, POLICY_VIOLATION (the mode forbids it, the id
-        /// or version of an import is taken, or the registry is full).
-        async fn register_schema(
-            &self,
-            request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RegisterSchemaResponse>,
-            tonic::Status,
-        >;
-        /// Finds the version of a subject that has a schema.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_SCHEMA.
-        async fn find_schema(
-            &self,
-            request: tonic::Request<super::FindSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindSchemaResponse>,
-            tonic::Status,
-        >;
-        /// Tells whether a schema is compatible with a subject. Changes nothing.
-        /// Errors: INVALID_SCHEMA. With a version's number also UNKNOWN_SCHEMA.
-        async fn check_schema(
-            &self,
-            request: tonic::Request<super::CheckSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckSchemaResponse>,
-            tonic::Status,
-        >;
-        /// Returns the schema with an id or a GUID. A broker that knows the schema answers also without a coordinator.
-        /// Errors: UNKNOWN_SCHEMA.
-        async fn get_schema(
-            &self,
-            request: tonic::Request<super::GetSchemaRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSchemaResponse>,
-            tonic::Status,
-        >;
-        /// Returns one version of a subject.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA.
-        async fn get_schema_version(
-            &self,
-            request: tonic::Request<super::GetSchemaVersionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetSchemaVersionResponse>,
-            tonic::Status,
-        >;
-        /// Lists the versions that the caller may read, ordered by subject and number.
-        async fn list_schema_versions(
-            &self,
-            request: tonic::Request<super::ListSchemaVersionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSchemaVersionsResponse>,
-            tonic::Status,
-        >;
-        /// Deletes one or all versions of a subject.
-        /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, SCHEMA_IN_USE, POLICY_VIOLATION (the mode forbids it, or a permanent
-        /// deletion comes before the soft one).
-        async fn delete_schema_versions(
-            &self,
-            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteSchemaVersionsResponse>,
-            tonic::Status,
-        >;
-        /// Returns the settings of a subject, or of the whole registry. The subject need not exist.
-        async fn describe_subject(
-            &self,
-            request: tonic::Request<super::DescribeSubjectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeSubjectResponse>,
-            tonic::Status,
-        >;
-        /// Changes the settings of a subject, or of the whole registry. The subject need not exist.
-        /// Errors: POLICY_VIOLATION (the mode forbids it, or an import needs `force`).
-        async fn configure_subject(
-            &self,
-            request: tonic::Request<super::ConfigureSubjectRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ConfigureSubjectResponse>,
-            tonic::Status,
-        >;
-    }
-    /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
-    /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
-    ///
-    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
-    /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
-    #[derive(Debug)]
-    pub struct SchemaServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SchemaServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SchemaServiceServer<T>
-    where
-        T: SchemaService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/thalweg.v1.SchemaService/RegisterSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
-                    for RegisterSchemaSvc<T> {
-                        type Response = super::RegisterSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::register_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/FindSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::FindSchemaRequest>
-                    for FindSchemaSvc<T> {
-                        type Response = super::FindSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::find_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/CheckSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::CheckSchemaRequest>
-                    for CheckSchemaSvc<T> {
-                        type Response = super::CheckSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::check_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/GetSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::GetSchemaRequest>
-                    for GetSchemaSvc<T> {
-                        type Response = super::GetSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::get_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/GetSchemaVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaVersionSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
-                    for GetSchemaVersionSvc<T> {
-                        type Response = super::GetSchemaVersionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaVersionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::get_schema_version(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaVersionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/ListSchemaVersions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::ListSchemaVersionsRequest>
-                    for ListSchemaVersionsSvc<T> {
-                        type Response = super::ListSchemaVersionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSchemaVersionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::list_schema_versions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSchemaVersionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/DeleteSchemaVersions" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSchemaVersionsSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::DeleteSchemaVersionsRequest>
-                    for DeleteSchemaVersionsSvc<T> {
-                        type Response = super::DeleteSchemaVersionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSchemaVersionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::delete_schema_versions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSchemaVersionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/DescribeSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSubjectSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::DescribeSubjectRequest>
-                    for DescribeSubjectSvc<T> {
-                        type Response = super::DescribeSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::describe_subject(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/thalweg.v1.SchemaService/ConfigureSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct ConfigureSubjectSvc<T: SchemaService>(pub Arc<T>);
-                    impl<
-                        T: SchemaService,
-                    > tonic::server::UnaryService<super::ConfigureSubjectRequest>
-                    for ConfigureSubjectSvc<T> {
-                        type Response = super::ConfigureSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ConfigureSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as SchemaService>::configure_subject(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ConfigureSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for SchemaServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "thalweg.v1.SchemaService";
-    impl<T> tonic::server::NamedService for SchemaServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -14,13 +14,16 @@ use crate::operations::Operations;
 use crate::peers::Peers;
 use crate::produce::Writes;
 use crate::queue::Queues;
+use crate::schemas::Schemas;
 use crate::transaction::Transactions;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_partition::Engine;
 use thalweg_partition::connections::Connections;
 use thalweg_partition::repair::ScanCounts;
 use thalweg_partition::replicas::{HandOverRequests, IsrChecks, ReplicaManager};
+use thalweg_partition::tier::{RemoteStore, TierContext};
 use thalweg_partition::upkeep::CleanerCounts;
 use thalweg_runtime::{Dialer, Shutdown};
 
@@ -59,6 +62,19 @@ pub struct Parts {
 }
 
 impl Parts {
+    /// What the uploads to the object store need. The store gets the schemas before the records that name them.
+    pub fn uploads(&self) -> Arc<TierContext> {
+        let schemas = Arc::clone(&self.writes.schemas);
+        let save = move |store: Arc<RemoteStore>| {
+            let schemas = Arc::clone(&schemas);
+            async move { schemas.save(&store).await }.boxed()
+        };
+        Arc::new(TierContext {
+            before_upload: Some(Box::new(save)),
+            ..tier_context(&self.engine, &self.local.controller)
+        })
+    }
+
     /// Builds the parts. Starts no task.
     pub fn new(
         config: BrokerConfig,
@@ -107,7 +123,7 @@ impl Parts {
         let local = Arc::new(Local {
             config: Arc::clone(&config),
             engine: Arc::clone(&engine),
-            tier: tier_context(&engine, &controller),
+            tier: Arc::new(tier_context(&engine, &controller)),
             controller,
             answers: Arc::clone(&answers),
             disk_reads: ByteBudget::new(config.limits.disk_reads_bytes),
@@ -136,6 +152,7 @@ impl Parts {
             in_flight: Arc::clone(&local.in_flight),
             access: Arc::clone(&access),
             transactions: Arc::clone(&transactions),
+            schemas: Arc::new(Schemas::new(&local, &coordinators)),
             leases: Default::default(),
         });
         let forwarder = Arc::new(Forwarder {

@@ -79,6 +79,9 @@ impl CliError {
             ErrorCode::MessageTooLarge => {
                 Some(format!("raise the limit: thalweg topic alter {topic} --config max.message.bytes=BYTES"))
             }
+            ErrorCode::InvalidRecord => {
+                Some(format!("the topic validates records; write JSON with its schema: thalweg produce {topic} --encode"))
+            }
             ErrorCode::IncompatibleFeatureLevel => {
                 Some("see which processes are too old, and raise the level: thalweg cluster features".to_owned())
             }

@@ -60,6 +60,11 @@ impl ConfigError {
 }
 
 impl ClientError {
+    /// The broker's error, if a broker has refused the call.
+    pub fn api_error(&self) -> Option<&ApiError> {
+        if let ClientError::Refused(error) = self { Some(error) } else { None }
+    }
+
     /// The broker's error code, if a broker refused the request.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -185,6 +185,8 @@ codes! {
     IncompatibleSchema = 68, "INCOMPATIBLE_SCHEMA", No;
     /// The version cannot be deleted, because another schema has a reference to it.
     SchemaInUse = 69, "SCHEMA_IN_USE", No;
+    /// A record does not fit its schema.
+    InvalidRecord = 70, "INVALID_RECORD", No;
 }
 
 impl ErrorCode {

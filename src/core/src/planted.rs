@@ -78,11 +78,13 @@ pub enum Bug {
     QueueForgetsLocks,
     /// A record that waits for its retry does not hold back the later records of its key.
     QueueRetryFreesKey,
+    /// A new schema gets the id after the highest one that still exists.
+    SchemaIdReturns,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 32] = [
+    pub const ALL: [Bug; 33] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -115,6 +117,7 @@ impl Bug {
         Bug::QueueSettlesInMemory,
         Bug::QueueForgetsLocks,
         Bug::QueueRetryFreesKey,
+        Bug::SchemaIdReturns,
     ];
 
     /// The name of the bug.
@@ -152,6 +155,7 @@ impl Bug {
             Bug::QueueSettlesInMemory => "queue-settles-in-memory",
             Bug::QueueForgetsLocks => "queue-forgets-locks",
             Bug::QueueRetryFreesKey => "queue-retry-frees-key",
+            Bug::SchemaIdReturns => "schema-id-returns",
         }
     }
 

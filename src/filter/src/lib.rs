@@ -70,6 +70,20 @@ impl Filter {
         self.matches(record.key, record.value, || record.headers.iter())
     }
 
+    /// Like [`matches`](Self::matches), with JSON in the place of the key and of the value where they have some. JSON
+    /// that is only a string counts as its text.
+    pub fn matches_decoded<'a, H: Iterator<Item = Header<'a>>>(
+        &self,
+        (key, value): (Option<&[u8]>, Option<&[u8]>),
+        json: [Option<&str>; 2],
+        headers: impl Fn() -> H,
+    ) -> bool {
+        let texts =
+            json.map(|json| serde_json::from_str::<String>(json.filter(|json| json.starts_with('"'))?).ok());
+        let shown = |part: usize| texts[part].as_deref().or(json[part]).map(str::as_bytes);
+        self.matches(shown(0).or(key), shown(1).or(value), headers)
+    }
+
     /// Whether a record with these parts matches.
     pub fn matches<'a, H: Iterator<Item = Header<'a>>>(
         &self,

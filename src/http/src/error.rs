@@ -48,6 +48,13 @@ impl HttpError {
         }
     }
 
+    /// If the error is about a record: gives that record the place that it has in the whole request.
+    pub(crate) fn renumbered(self, place_of: impl FnOnce(usize) -> Option<usize>) -> HttpError {
+        let moved =
+            self.error.record().and_then(|(index, why)| Some(ApiError::of_record(place_of(index)?, why)));
+        moved.map_or(self, HttpError::from)
+    }
+
     /// Whether a write with this error may have happened.
     pub(crate) fn maybe_written(&self) -> bool {
         self.error.is_after_written() || (self.status.is_server_error() && self.error.maybe_written())
@@ -66,12 +73,16 @@ impl HttpError {
 
     /// The value of the field `error`.
     pub(crate) fn to_json(&self) -> Value {
-        json!({
+        let mut error = json!({
             "code": self.error.code.as_str(),
             "message": self.error.message,
             "remedy": self.remedy,
             "retriable": self.is_retriable(),
-        })
+        });
+        if let Some((index, _)) = self.error.record() {
+            error["record_index"] = json!(index);
+        }
+        error
     }
 
     pub(crate) fn into_response(self) -> Response<Body> {
@@ -142,6 +153,10 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
         (ErrorCode::WrongGroupKind, _) => "use /groups for consumer groups, and /queues for queues",
         (ErrorCode::TopicAlreadyExists, _) => "use that topic, or choose another name",
         (ErrorCode::OffsetOutOfRange, _) => "choose an offset in that range, or from=earliest",
+        (ErrorCode::InvalidRecord, _) => "send JSON that fits the subject's schema, with encode=true",
+        (ErrorCode::UnknownSubject | ErrorCode::UnknownSchema, _) => {
+            "list the subjects with GET /subjects, or register a schema with: thalweg schema register"
+        }
         (ErrorCode::MessageTooLarge, _) => "send less at once, or raise the topic's max.message.bytes",
         (_, StatusCode::UNAUTHORIZED) => {
             "send \"Authorization: Bearer TOKEN\", or the token as a password; `thalweg token create USER` makes a token"

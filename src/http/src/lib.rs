@@ -18,6 +18,7 @@ mod queues;
 mod read;
 mod record_headers;
 mod registry;
+mod schemas;
 mod session;
 mod topics;
 mod upstream;

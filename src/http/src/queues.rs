@@ -3,13 +3,14 @@
 use crate::error::HttpError;
 use crate::json_response;
 use crate::query::Query;
+use crate::schemas;
 use crate::upstream::Upstream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 use thalweg_core::units::parse_duration;
-use thalweg_json::fields_json;
+use thalweg_json::{decoded_line, fields_json};
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::{ApiError, v1};
 use tonic::body::Body;
@@ -48,6 +49,7 @@ pub(crate) async fn receive(
         lock_ms: millis(&mut query, "lock")?,
         max_bytes: None,
     };
+    let decodes = query.flag("decode")?.unwrap_or(false);
     query.finish()?;
     if request.topics.is_empty() || !body.trim_ascii().is_empty() {
         return Err(HttpError::invalid(
@@ -56,9 +58,17 @@ pub(crate) async fn receive(
         ));
     }
     let mut lines = String::new();
-    for delivery in queues(upstream).receive(request).await?.into_inner().deliveries {
+    for delivery in queues(upstream.clone()).receive(request).await?.into_inner().deliveries {
         let v1::Delivery { topic, partition, lock_id, .. } = &delivery;
-        for record in &delivery.records {
+        let decoded = match decodes {
+            // The records are locked already, so the worker gets them in any case.
+            true => schemas::decode(upstream.clone(), &delivery.records).await.unwrap_or_else(|error| {
+                let value = Some(v1::DecodedData { problem: error.with_remedy(), ..Default::default() });
+                vec![v1::DecodedRecord { key: None, value }; delivery.records.len()]
+            }),
+            false => Vec::new(),
+        };
+        for (index, record) in delivery.records.iter().enumerate() {
             let headers = record.headers.iter().map(|header| (header.stored_key(), header.value.as_deref()));
             let mut line = fields_json(
                 (*partition, record.offset, record.timestamp_ms()),
@@ -71,7 +81,10 @@ pub(crate) async fn receive(
             (line["delivery_count"], line["is_last_delivery"]) =
                 (json!(delivery.delivery_count), json!(delivery.is_last_delivery));
             line["lock_ms"] = json!(delivery.lock_ms);
-            let _ = writeln!(lines, "{line}");
+            let _ = match decoded.get(index) {
+                Some(decoded) => writeln!(lines, "{}", decoded_line(line, decoded)),
+                None => writeln!(lines, "{line}"),
+            };
         }
     }
     if lines.is_empty() {

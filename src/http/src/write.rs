@@ -6,6 +6,7 @@ use crate::input::Input;
 use crate::json_response;
 use crate::query::Query;
 use crate::record_headers::{self, TRACE_HEADERS};
+use crate::schemas::Encoding;
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -53,6 +54,7 @@ pub(crate) struct Options {
     trace_context: Vec<v1::Header>,
     partition: Option<i32>,
     keeps_partitions: bool,
+    encoding: Encoding,
 }
 
 /// A record, with the partition that its line names.
@@ -75,14 +77,16 @@ impl Options {
         let mut headers =
             headers.ok_or_else(|| HttpError::invalid("a header has no name", "write header=NAME:VALUE"))?;
         headers.extend(record_headers::of_request(request, &query.all("copy_header"))?);
+        let encoding = Encoding::parse(&mut query)?;
         let options = Options {
             input: input.unwrap_or(if has_values { Input::Values } else { Input::Body }),
-            may_be_export: has_lines && input.is_none(),
+            may_be_export: has_lines && input.is_none() && !encoding.is_for_values(),
             key: query.bytes("key")?,
             headers,
             trace_context: record_headers::trace_context(request),
             partition: query.number("partition")?,
             keeps_partitions: query.flag("keep_partitions")?.unwrap_or(false),
+            encoding,
         };
         query.finish().map(|()| options)
     }
@@ -188,7 +192,10 @@ pub(crate) async fn write(
         partition_count(upstream.clone(), topic).await?;
     }
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
-    let records = parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
+    let mut records =
+        parsed(options, &body.bytes, move |options, body| options.records_of(input, body)).await?;
+    let mut unencoded = Vec::from_iter(records.iter_mut().map(|(record, _)| record));
+    options.encoding.apply(upstream.clone(), topic, &mut unencoded).await?;
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
@@ -196,7 +203,9 @@ pub(crate) async fn write(
     );
     let (mut answers, mut errors) = (stream::iter(calls).buffered(CALLS_AT_ONCE), Vec::new());
     while let Some((indexes, answer)) = answers.next().await {
-        let answer = answer.map_err(|error| errors.push(error)).unwrap_or_default();
+        let answer = answer
+            .map_err(|error| errors.push(error.renumbered(|at| indexes.get(at).copied())))
+            .unwrap_or_default();
         let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
         errors.extend(failed.map(|error| HttpError::from(ApiError::from_proto(error))));
         for (index, place) in indexes.into_iter().zip(answer.positions).filter(|(_, place)| place.offset >= 0)

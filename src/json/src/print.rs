@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use thalweg_core::batch::RecordView;
+use thalweg_proto::v1::DecodedRecord;
 
 /// Converts a record to a JSON object.
 pub fn record_json(partition: i32, record: &RecordView<'_>) -> Value {
@@ -31,6 +32,24 @@ pub fn fields_json<'a>(
         "value": bytes_json(value),
         "headers": Vec::from_iter(headers),
     })
+}
+
+/// The text of a record's object, with the JSON of its key and its value. Their numbers keep all digits. Adds the fields
+/// `key_schema_id`, `key_problem`, `value_schema_id` and `value_problem` where they apply.
+pub fn decoded_line(mut record: Value, decoded: &DecodedRecord) -> String {
+    for (name, data) in [("key", &decoded.key), ("value", &decoded.value)] {
+        if let Some(id) = data.as_ref().and_then(|data| data.schema_id) {
+            record[format!("{name}_schema_id")] = json!(id);
+        }
+        if let Some(data) = data.as_ref().filter(|data| !data.problem.is_empty()) {
+            record[format!("{name}_problem")] = json!(data.problem);
+        }
+    }
+    let field = |(name, own): (&String, &Value)| match (name.as_str(), decoded.json()) {
+        ("key", [Some(json), _]) | ("value", [_, Some(json)]) => format!("\"{name}\":{json}"),
+        _ => format!("\"{name}\":{own}"),
+    };
+    format!("{{{}}}", Vec::from_iter(record.as_object().into_iter().flatten().map(field)).join(","))
 }
 
 /// Converts bytes to JSON: a string if they are UTF-8, else `{"base64": …}`. `None` becomes null.

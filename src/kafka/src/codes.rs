@@ -127,7 +127,7 @@ pub fn of_produce(error: &ApiError) -> i16 {
         E::StorageError => KAFKA_STORAGE_ERROR,
         E::UnknownProducerId => UNKNOWN_PRODUCER_ID,
         E::UnsupportedCompression => UNSUPPORTED_COMPRESSION_TYPE,
-        E::CorruptBatch | E::InvalidRequest => INVALID_RECORD,
+        E::CorruptBatch | E::InvalidRequest | E::InvalidRecord => INVALID_RECORD,
         _ if error.retriable() == Retriable::No => UNKNOWN_SERVER_ERROR,
         _ => NOT_LEADER_OR_FOLLOWER,
     }

@@ -114,6 +114,9 @@ macro_rules! declare {
 pub trait Operations: Send + Sync {
     with_api_operations!(declare);
 
+    /// Checks a batch against the schemas of its topic. Each batch must pass this before it is appended.
+    fn validate<'a>(&'a self, batch: &'a BatchToWrite<'a>) -> BoxFuture<'a, Result<(), ApiError>>;
+
     /// Appends one batch to a partition that the broker leads, before it returns. With `replicated_within`,
     /// the caller waits for the in-sync replicas for at most that time.
     fn append(

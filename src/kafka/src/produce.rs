@@ -231,7 +231,11 @@ fn refuse_batch(
             answer.error_code = codes::CORRUPT_MESSAGE;
         }
         codes::INVALID_RECORD | codes::INVALID_TIMESTAMP => {
-            for (batch_index, error) in operations.invalid_records(topic, batch) {
+            let invalid = match error.record().and_then(|(index, _)| index.try_into().ok()) {
+                Some(index) => vec![(index, error.clone())],
+                None => operations.invalid_records(topic, batch),
+            };
+            for (batch_index, error) in invalid {
                 if error.code == ErrorCode::InvalidTimestamp {
                     answer.error_code = codes::INVALID_TIMESTAMP;
                 }
@@ -273,13 +277,29 @@ async fn append(
             },
         )
     });
-    match transactional_id {
-        None => all.map(|batch| operations.append(batch, (*acks == -1).then_some(*timeout))).collect(),
-        Some(id) => {
-            let write = TransactionalWrite { id, only_verifies, batches: all.collect() };
-            operations.append_in_transaction(write, *timeout).await
-        }
+    let (mut valid, mut results) = (Vec::new(), Vec::new());
+    for batch in Vec::from_iter(all) {
+        let result = operations.validate(&batch).await;
+        valid.extend(result.is_ok().then_some(batch));
+        results.push(result);
     }
+    let appended = match transactional_id {
+        None => valid
+            .into_iter()
+            .map(|batch| operations.append(batch, (*acks == -1).then_some(*timeout)))
+            .collect(),
+        Some(id) => {
+            operations
+                .append_in_transaction(TransactionalWrite { id, only_verifies, batches: valid }, *timeout)
+                .await
+        }
+    };
+    let mut appended = appended.into_iter();
+    Vec::from_iter(
+        results
+            .into_iter()
+            .map(|result| result.and_then(|()| appended.next().expect("each batch has a result"))),
+    )
 }
 
 /// Appends the batches of a request. The returned future waits for their acknowledgements.

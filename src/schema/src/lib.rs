@@ -1,11 +1,14 @@
 //! The rules of the schema registry, as pure code (ADR 51).
 //!
 //! [`Parsed`] is a checked schema in Avro, Protobuf or JSON Schema. [`Registry`] is the state of all subjects. It answers
-//! requests, and turns changes into the records of the topic `__schemas`. Nothing here reads a file or the network.
+//! requests, and turns changes into the records of the topic `__schemas`. [`RecordReader`] validates and decodes records
+//! that name a schema, and [`Encoder`] makes them from JSON. Nothing here reads a file or the network.
 #![forbid(unsafe_code)]
 
 mod avro;
 mod compare;
+mod data;
+mod imports;
 mod json;
 mod json_text;
 mod parsed;
@@ -14,6 +17,8 @@ mod registry;
 #[cfg(test)]
 mod tests;
 
+pub use data::{Codecs, Encoder, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, STACK_BYTES};
+pub use imports::{defined_types, imports};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{Change, Registry, Rights, check_size, check_subject};
 

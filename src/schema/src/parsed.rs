@@ -49,12 +49,7 @@ impl Parsed {
     ///
     /// Errors: `INVALID_SCHEMA`.
     pub fn new(format: SchemaFormat, text: &str, referenced: &[Referenced<'_>]) -> Result<Parsed, ApiError> {
-        fn without_mark(text: &str) -> &str {
-            text.trim_start_matches('\u{feff}')
-        }
-        let text = without_mark(text);
-        let referenced =
-            Vec::from_iter(referenced.iter().map(|one| Referenced { text: without_mark(one.text), ..*one }));
+        let (text, referenced) = without_marks(text, referenced);
         if text.trim().is_empty() {
             return Err(crate::invalid("the schema is empty"));
         }
@@ -93,6 +88,11 @@ impl Parsed {
         }
     }
 
+    /// For a schema from another registry: the text that its clients send, if the registry has changed its meaning.
+    pub(crate) fn as_sent(&self) -> Option<String> {
+        if let Types::Protobuf(file) = &self.types { protobuf::with_maps(file) } else { None }
+    }
+
     /// A Protobuf schema as a `FileDescriptorProto` in base64.
     pub fn descriptor(&self) -> Option<String> {
         match &self.types {
@@ -100,4 +100,13 @@ impl Parsed {
             Types::Avro(_) | Types::Json(_) => None,
         }
     }
+}
+
+/// The texts of a schema and of those that it uses, without their byte-order marks.
+pub(crate) fn without_marks<'a>(
+    text: &'a str,
+    referenced: &[Referenced<'a>],
+) -> (&'a str, Vec<Referenced<'a>>) {
+    let plain = |text: &'a str| text.trim_start_matches('\u{feff}');
+    (plain(text), referenced.iter().map(|one| Referenced { text: plain(one.text), ..*one }).collect())
 }

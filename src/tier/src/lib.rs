@@ -24,6 +24,7 @@ mod manifest;
 mod object_writer;
 mod read;
 mod retention;
+pub mod schemas;
 mod segment;
 pub mod topics;
 mod upload;

@@ -4,7 +4,7 @@ use super::Secured;
 use crate::harness::eventually;
 use crate::http::Web;
 use crate::queues::json_of;
-use crate::schemas::{numbered, register, try_register};
+use crate::schemas::{ORDER, decoded, numbered, register, try_register};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_right_for_a_topic_reads_its_subjects_and_a_new_version_needs_more() {
@@ -39,4 +39,26 @@ async fn the_right_for_a_topic_reads_its_subjects_and_a_new_version_needs_more()
     ann(&["schema", "configure", "--compatibility", "none"]).run().refused(&["the cluster"]);
     ann(&["schema", "delete", "secrets-value"]).run().refused(&["no right to delete"]);
     ann(&["schema", "delete", "orders-value"]).run().ok();
+}
+
+#[test]
+fn a_record_is_decoded_only_with_schemas_that_the_reader_may_read() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "orders"]);
+    register(secured.by("admin", &[]), "orders-value", "\"int\"");
+    register(secured.by("admin", &[]), "secrets-value", ORDER);
+    secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "read,write", "orders"]);
+    let produce = |user, subject, json| {
+        secured.by(user, &["produce", "orders", "--subject", subject]).input(json).run()
+    };
+    produce("ann", "orders-value", "7").ok();
+    produce("ann", "secrets-value", "{}").refused(&["no right to read"]);
+    produce("admin", "secrets-value", r#"{"id": 1}"#).ok();
+    let read = decoded(secured.by("ann", &[]), "orders");
+    assert!(
+        read.stdout == b"7\n\0\0\0\0\x02\x02\0\n" && read.stderr.contains("may not read"),
+        "{}",
+        read.stderr
+    );
 }

@@ -29,7 +29,9 @@ fn files_are_registered_checked_listed_and_deleted() {
     let with_money = |command, kind| {
         schema(&[command, "orders-value", &order(kind), "--reference", "money.proto=money"]).run()
     };
-    schema(&["register", "orders-value", &order("Money")]).run().refused(&["money.proto", "--reference"]);
+    let alone =
+        schema(&["register", "orders-value", "-", "--format", "protobuf"]).input("import \"money.proto\";");
+    alone.run().refused(&["money.proto", "--reference"]);
     with_money("register", "Mony").refused(&["line 2", "Mony"]);
     assert_eq!(
         with_money("register", "Money").ok().text(),

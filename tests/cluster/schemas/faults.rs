@@ -1,10 +1,14 @@
 //! An id names one schema, whatever fails.
 
 use super::{numbered, register, text_of, try_register};
-use crate::harness::{Cluster, Dev, copy_folder, eventually};
+use crate::harness::{Cluster, Dev, Setup, copy_folder, eventually, segments};
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
+use thalweg_core::ErrorCode;
+use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
+use thalweg_proto::{ApiError, v1};
 
 /// Registers a schema as soon as the registry is served again.
 fn register_again(dev: &Dev, number: usize) -> i64 {
@@ -98,4 +102,74 @@ fn brokers_register_at_the_same_time_while_the_coordinator_and_the_leader_are_ki
     ids.iter().for_each(|(id, number)| {
         assert_eq!(text_of(cluster.cli_at(brokers[0], &[]), *id), numbered(*number))
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn no_empty_registry_begins_while_a_broker_that_new_controllers_do_not_know_has_the_old_one() {
+    let controller_flags = vec!["--offsets-topic-replication-factor", "1", "--offsets-topic-partitions", "1"];
+    let mut cluster = Cluster::start_with(Setup {
+        controllers: 1,
+        brokers: 2,
+        coordinators: 1,
+        controller_flags,
+        ..Setup::default()
+    });
+    register(cluster.cli(&[]), "s", &numbered(1));
+    let holder = cluster.await_in_sync("__schemas")[0].leader;
+    let (other, id) = (3 - holder, cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned());
+    cluster.coordinator(1).kill();
+    [other, holder].into_iter().for_each(|broker| cluster.broker(broker).stop());
+    cluster.controller(1).kill();
+    fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
+    cluster.controller(1).set_flag("--cluster-id", &id);
+    cluster.controller(1).start();
+    cluster.broker(other).start();
+    cluster.coordinator(1).start();
+
+    let schema = Some(v1::Schema { text: numbered(2), ..Default::default() });
+    let request = v1::RegisterSchemaRequest { subject: "s".into(), schema, ..Default::default() };
+    let answer = SchemaServiceClient::new(cluster.api(other).await.channel).register_schema(request).await;
+    let error = ApiError::from_status(&answer.unwrap_err()).unwrap();
+    assert!(
+        error.code == ErrorCode::CoordinatorNotAvailable && error.message.contains("--begin-empty"),
+        "{error}"
+    );
+    cluster.broker(holder).start();
+    eventually("the registry is served", || {
+        (try_register(cluster.cli(&[]), "s", &numbered(2)).code == 0).then_some(())
+    });
+    assert_eq!([1, 2].map(|id| text_of(cluster.cli(&[]), id)), [1, 2].map(numbered));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_administrator_begins_the_first_registry_of_a_cluster_that_has_lost_its_controller() {
+    let mut dev = Dev::start();
+    dev.cli(&["topic", "create", "t"]).run().ok();
+    dev.stop();
+    fs::remove_dir_all(dev.data_dir().join("controller")).unwrap();
+    dev.restart();
+    dev.cli(&["schema", "configure", "--begin-empty"]).run().ok();
+    assert_eq!(register(dev.cli(&[]), "s", &numbered(1)), 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_file_of_the_registry_is_repaired_from_another_replica() {
+    let mut cluster = Cluster::with_groups();
+    (1..=3).for_each(|number| _ = register(cluster.cli(&[]), "s", &numbered(number)));
+    let leader = cluster.await_in_sync("__schemas")[0].leader;
+    let file = fs::File::options()
+        .write(true)
+        .open(&segments(&cluster.broker_dir(leader), "__schemas", 0)[0])
+        .unwrap();
+    file.write_all_at(b"damaged", file.metadata().unwrap().len() / 2).unwrap();
+    // The next owner must read the file.
+    cluster.coordinator_ids().iter().for_each(|id| cluster.coordinator(*id).kill());
+    cluster.coordinator_ids().iter().for_each(|id| _ = cluster.coordinator(*id).start());
+    eventually("the registry is served", || {
+        (try_register(cluster.cli(&[]), "s", &numbered(4)).code == 0).then_some(())
+    });
+    assert_eq!([1, 2, 3, 4].map(|id| text_of(cluster.cli(&[]), id)), [1, 2, 3, 4].map(numbered));
 }

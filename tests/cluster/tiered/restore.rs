@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::harness::{Consumed, consumed, dump_format, log_like_files};
+use crate::schemas::{ORDER, decoded, numbered, register};
 use std::collections::BTreeSet;
 
 fn read(cluster: &Cluster, more: &[&str]) -> Vec<Consumed> {
@@ -153,4 +154,29 @@ fn a_restore_needs_no_manifest_and_says_what_is_missing_or_would_expire() {
     let values =
         read(&new, &["--until-end"]).into_iter().flat_map(|record| [record.sent.value, b"\n".to_vec()]);
     assert!(Vec::from_iter(values).concat() == lines(0..21).into_bytes());
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_schemas_reach_the_store_before_their_records_and_return_with_them() {
+    let store = Store::folder();
+    let old = start(&store, 1);
+    create(&old, 1, &[&AT_ONCE[..], &["value.schema.validation=full"]].concat());
+    register(old.cli(&[]), "first", &numbered(1));
+    eventually("the topic is saved", || json(&old, &["cluster", "store"]).get(0).map(drop));
+    register(old.cli(&[]), "t-value", ORDER);
+    old.cli(&["produce", "t", "--encode"]).input(r#"{"id": 1}"#).run().ok();
+    await_empty_disk(old.endpoint(1), 0);
+    drop(old);
+
+    let new = start(&store, 1);
+    let restore = |more: &[&str]| new.cli(&["cluster", "store", "restore", "t"]).args(more).run();
+    register(new.cli(&[]), "own", &numbered(2));
+    restore(&[]).refused(&["the id 1 belongs to another schema", "--without-schemas"]);
+    new.cli(&["schema", "delete", "own"]).run().ok();
+    new.cli(&["schema", "delete", "own", "--permanent"]).run().ok();
+    assert!(restore(&[]).ok().text().contains("added 2 schemas"));
+    assert_eq!(decoded(new.cli(&[]), "t").text(), "{\"id\":1,\"note\":\"\"}\n");
+    assert_eq!(register(new.cli(&[]), "own", &numbered(2)), 3);
+    new.cli(&["produce", "t"]).input("text").run().refused(&["id of a schema"]);
 }

@@ -47,6 +47,7 @@ complete! {
     ListDeadRecordsResponse,
     RegisterSchemaResponse, FindSchemaResponse, CheckSchemaResponse, GetSchemaResponse, GetSchemaVersionResponse,
     ListSchemaVersionsResponse, DeleteSchemaVersionsResponse, DescribeSubjectResponse, ConfigureSubjectResponse,
+    DecodeRecordsResponse, EncodeValuesResponse,
 }
 
 impl FilteredAnswer for QueueReply {}

@@ -231,9 +231,11 @@ by_name! {
     GetSchemaVersionRequest, false, |self, _access| Ok(());
     ListSchemaVersionsRequest, false, |self, _access| Ok(());
     DescribeSubjectRequest, false, |self, _access| Ok(());
+    DecodeRecordsRequest, false, |self, _access| Ok(());
+    EncodeValuesRequest, false, |self, _access| Ok(());
     DeleteSchemaVersionsRequest, true, |self, access| access.check(Delete, Resource::subject(&self.subject));
     ConfigureSubjectRequest, true, |self, access| {
-        match self.subject.is_empty() || self.set.is_some_and(|set| set.mode() == v1::SubjectMode::Import) {
+        match self.subject.is_empty() || self.begin_empty || self.set.is_some_and(|set| set.mode() == v1::SubjectMode::Import) {
             true => access.check(Alter, Resource::CLUSTER),
             false => access.check(AlterConfigs, Resource::subject(&self.subject)),
         }

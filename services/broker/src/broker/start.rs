@@ -344,7 +344,7 @@ fn spawn_tasks(
     supervisor.spawn_critical("data-directories", upkeep::watch_for_failures(logs, shutdown()));
     supervisor.spawn_critical("repair", repair::repair_logs(Arc::clone(&parts.engine)));
     if parts.engine.replicas.store().is_some() {
-        supervisor.spawn_critical("uploads", tier::run(Arc::clone(&parts.local.tier)));
+        supervisor.spawn_critical("uploads", tier::run(parts.uploads()));
     }
     supervisor
         .spawn_critical("object-store", store::watch(Arc::clone(&parts.groups), parts.config.store.interval));

@@ -141,12 +141,16 @@ impl ControllerLink {
     }
 
     /// The same for the topic of the schema registry.
-    pub async fn create_schemas_topic(&self, within: Duration) -> Result<MetadataVersion, ApiError> {
+    pub async fn create_schemas_topic(
+        &self,
+        is_forced: bool,
+        within: Duration,
+    ) -> Result<MetadataVersion, ApiError> {
         let answer = self
             .controllers()
             .call(Repeat::Safe, within, |target| {
                 let mut client = Controllers::client(&target.channel);
-                let request = timed(internal::CreateSchemasTopicRequest {}, within);
+                let request = timed(internal::CreateSchemasTopicRequest { is_forced }, within);
                 async move { Ok(client.create_schemas_topic(request).await?.into_inner()) }
             })
             .await?;

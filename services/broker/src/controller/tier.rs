@@ -14,14 +14,15 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 
 /// The parts of the broker that the partition engine needs for its work with the store.
-pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> Arc<TierContext> {
+pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> TierContext {
     let (own_engine, own_link) = (Arc::clone(engine), Arc::clone(link));
     let propose = move |change| propose(Arc::clone(&own_engine), Arc::clone(&own_link), change).boxed();
-    Arc::new(TierContext {
+    TierContext {
         engine: Arc::clone(engine),
         own_epoch: link.watch_epoch(),
         propose: Box::new(propose),
-    })
+        before_upload: None,
+    }
 }
 
 async fn propose(engine: Arc<Engine>, link: Arc<ControllerLink>, change: TierChange) -> Result<(), ApiError> {

@@ -49,9 +49,14 @@ pub async fn produce(
     let partition = request.partition.unwrap_or(-1);
     let until = Instant::now() + ProduceOptions::of(&request)?.timeout;
     let until = deadline.map_or(until, |deadline| until.min(deadline));
-    let answer = match request.partition {
-        Some(_) => produce_to_one(forwarder, request, until).await,
-        None => produce_to_many(forwarder, request, until).await,
+    let validated = match !is_local && has_plain_records(&request) {
+        true => forwarder.writes.schemas.validate(&Access::Unlimited, &request).await,
+        false => Ok(()),
+    };
+    let answer = match (validated, request.partition) {
+        (Err(error), _) => Err(error),
+        (Ok(()), Some(_)) => produce_to_one(forwarder, request, until).await,
+        (Ok(()), None) => produce_to_many(forwarder, request, until).await,
     };
     match answer {
         Err(error) if without_acks => {
@@ -67,6 +72,11 @@ pub async fn produce(
         }
         answer => answer,
     }
+}
+
+/// Whether a request may become several. It is validated before that too, so that an invalid record refuses all of it.
+pub fn has_plain_records(request: &v1::ProduceRequest) -> bool {
+    matches!(request.payload, Some(v1::produce_request::Payload::Records(_)))
 }
 
 /// Whether this broker handles the request itself, because it leads the partitions and the records fit one

@@ -9,9 +9,9 @@
 //! come in the order of the requests, and each partition gets its records in that order. The routing of the
 //! first request applies to the whole stream.
 
-use super::local_stream::{Inbound, LocalStream, Outbound, next_answer, wait_for_room};
+use super::local_stream::{LocalStream, Outbound, next_answer, wait_for_room};
 use super::pieces::produce_to_one;
-use super::produce::is_local;
+use super::produce::{has_plain_records, is_local};
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
@@ -20,6 +20,7 @@ use crate::produce::fence::Writer;
 use crate::produce::request::{ProduceOptions, allows_any_broker, has_no_answer};
 use crate::produce::stream_commit::too_early;
 use crate::produce::{stream as own, weight};
+use crate::schemas::Incoming;
 use crate::stream::{MessageStream, Stopping};
 use crate::trace;
 use futures_util::future::{BoxFuture, Either, FutureExt};
@@ -99,12 +100,12 @@ enum State {
 struct Forwarding {
     forwarder: Arc<Forwarder>,
     access: Access,
-    inbound: MessageStream<v1::ProduceStreamRequest>,
+    inbound: MessageStream<Incoming>,
     stopping: Stopping,
     state: State,
     local: Option<LocalStream>,
     // A request that waits until the requests on the other way are answered.
-    held: Option<v1::ProduceStreamRequest>,
+    held: Option<Incoming>,
     pending: VecDeque<PendingRequest>,
     // The number of the first pending request.
     first_number: u64,
@@ -121,6 +122,10 @@ impl Forwarding {
         access: Access,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> Self {
+        let own = Arc::clone(&forwarder);
+        let may_be_split =
+            move |request: &v1::ProduceRequest| has_plain_records(request) && !is_local(&own, request);
+        let inbound = forwarder.writes.schemas.validate_stream(access.clone(), inbound, may_be_split);
         Forwarding {
             access,
             stopping: Stopping::of(&forwarder.engine),
@@ -213,17 +218,17 @@ impl Forwarding {
         }
     }
 
-    fn take_in(&mut self, message: Option<Inbound>) {
+    fn take_in(&mut self, message: Option<Result<Incoming, Status>>) {
         match message {
             // The writes behind it might be forwarded, whatever becomes of the commit.
-            Some(Ok(request))
+            Some(Ok((request, _)))
                 if request.commit.as_ref().is_some_and(|commit| commit.next_transaction_follows) =>
             {
                 let message =
                     "this needs a stream whose first write has ROUTING_LEADER_ONLY; nothing was committed";
                 self.finish(Err(ApiError::invalid("commit.next_transaction_follows", message).to_status()));
             }
-            Some(Ok(request)) => self.dispatch(request),
+            Some(Ok(incoming)) => self.dispatch(incoming),
             Some(Err(status)) => {
                 let most = self.forwarder.config.limits.max_request_bytes;
                 // The transport returns this status for a message that exceeds its size limit.
@@ -250,7 +255,18 @@ impl Forwarding {
     }
 
     /// Sends a request, or holds it until the open requests on the other way are answered.
-    fn dispatch(&mut self, mut request: v1::ProduceStreamRequest) {
+    fn dispatch(&mut self, (mut request, validated): Incoming) {
+        match (validated, &mut self.local) {
+            (Ok(()), _) => {}
+            (Err(error), _) if request.produce.as_ref().is_some_and(has_no_answer) => {
+                return tracing::debug!(%error, "a produce request without acks was refused");
+            }
+            (Err(error), None) => return self.refuse(request.correlation_id, error),
+            (Err(error), Some(open)) => {
+                (open.requests, self.held) = (None, Some((request, Err(error))));
+                return;
+            }
+        }
         if let Some(produce) = &mut request.produce
             && v1::Routing::try_from(produce.routing).is_ok()
         {
@@ -276,7 +292,7 @@ impl Forwarding {
                 if let Some(open) = open {
                     open.requests = None;
                 }
-                self.held = Some(request);
+                self.held = Some((request, Ok(())));
             }
         }
     }

@@ -114,6 +114,8 @@ service!(impl SchemaService {
         delete_schema_versions(v1::DeleteSchemaVersionsRequest) -> v1::DeleteSchemaVersionsResponse;
         describe_subject(v1::DescribeSubjectRequest) -> v1::DescribeSubjectResponse;
         configure_subject(v1::ConfigureSubjectRequest) -> v1::ConfigureSubjectResponse;
+        decode_records(v1::DecodeRecordsRequest) -> v1::DecodeRecordsResponse;
+        encode_values(v1::EncodeValuesRequest) -> v1::EncodeValuesResponse;
     }
 });
 

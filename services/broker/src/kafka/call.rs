@@ -127,6 +127,10 @@ macro_rules! pass_on {
 impl thalweg_kafka::Operations for Call {
     thalweg_kafka::with_api_operations!(pass_on);
 
+    fn validate<'a>(&'a self, batch: &'a BatchToWrite<'a>) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(self.operations.validate(&self.caller, batch))
+    }
+
     fn append(
         &self,
         batch: BatchToWrite<'_>,

@@ -51,7 +51,7 @@ pub struct Operations {
     groups: Arc<Groups>,
     queues: Arc<Queues>,
     records: records::Records,
-    schemas: Schemas,
+    schemas: Arc<Schemas>,
     searches: Searches,
     transactions: transactions::TransactionCalls,
     users: users::Users,
@@ -96,7 +96,7 @@ impl Operations {
             admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
             cluster: cluster::Cluster(Arc::clone(forwarder)),
             records: records::Records(Arc::clone(forwarder)),
-            schemas: Schemas::new(local, &groups.coordinators),
+            schemas: Arc::clone(&writes.schemas),
             searches: Searches::new(Arc::clone(forwarder)),
             transactions: transactions::TransactionCalls {
                 transactions: Arc::clone(transactions),

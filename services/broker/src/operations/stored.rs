@@ -33,6 +33,11 @@ impl Operations {
         self.local.in_flight.room().await;
     }
 
+    /// Checks a batch against the schemas of its topic. Call this before it is appended.
+    pub async fn validate(&self, caller: &Caller, batch: &BatchToWrite<'_>) -> Result<(), ApiError> {
+        self.schemas.validate_batch(&caller.access, batch.topic, &batch.bytes).await
+    }
+
     /// Appends a batch outside of transactions. Keep the charge until the write is acknowledged.
     pub fn append(
         &self,

@@ -121,4 +121,6 @@ operations! {
     delete_schema_versions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse, schemas: Schemas::delete;
     describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse, schemas: Schemas::describe;
     configure_subject(ConfigureSubjectRequest) -> ConfigureSubjectResponse, schemas: Schemas::configure;
+    decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse, schemas: Schemas::decode;
+    encode_values(EncodeValuesRequest) -> EncodeValuesResponse, schemas: Schemas::encode;
 }

@@ -4,6 +4,7 @@ use super::fence::SeenLeases;
 use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
+use crate::schemas::Schemas;
 use crate::transaction::Transactions;
 use std::sync::Arc;
 use thalweg_partition::Engine;
@@ -20,6 +21,8 @@ pub struct Writes {
     pub access: Arc<AccessControl>,
     /// The transactions.
     pub transactions: Arc<Transactions>,
+    /// The schema registry.
+    pub schemas: Arc<Schemas>,
     /// The newest lease epochs that coordinators have written with.
     pub leases: SeenLeases,
 }

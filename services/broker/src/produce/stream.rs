@@ -19,6 +19,7 @@ use crate::access::Access;
 use crate::byte_budget::Charge;
 use crate::local::acks::timed_out;
 use crate::produce::Writes;
+use crate::schemas::Incoming;
 use crate::stream::{MessageStream, Stopping};
 use crate::trace;
 use crate::transaction::join::{Transaction, is_ended};
@@ -71,7 +72,7 @@ struct Pending {
 
 struct ProduceStream {
     writes: Arc<Writes>,
-    inbound: MessageStream<v1::ProduceStreamRequest>,
+    inbound: MessageStream<Incoming>,
     stage: Stage,
     appender: Appender,
     joins: JoinQueue,
@@ -101,7 +102,7 @@ impl ProduceStream {
             Writer::Coordinator(_) => Access::Unlimited,
         };
         ProduceStream {
-            inbound,
+            inbound: writes.schemas.validate_stream(access.clone(), inbound, |_| true),
             stage: Stage::New,
             appender: Appender::new(writer),
             joins: JoinQueue::default(),
@@ -198,9 +199,15 @@ impl ProduceStream {
         None
     }
 
-    fn handle_message(&mut self, message: Option<Result<v1::ProduceStreamRequest, Status>>) {
+    fn handle_message(&mut self, message: Option<Result<Incoming, Status>>) {
         match message {
-            Some(Ok(request)) => self.handle_request(request),
+            Some(Ok((request, Err(error)))) if request.commit.is_none() => {
+                match request.produce.as_ref().is_some_and(has_no_answer) {
+                    true => tracing::debug!(%error, "a produce request without acks was refused"),
+                    false => self.push(request.correlation_id, Err(error), 0),
+                }
+            }
+            Some(Ok((request, _))) => self.handle_request(request),
             Some(Err(status)) => self.stage = Stage::Draining(Err(self.inbound_failed(status))),
             None => self.stage = Stage::Draining(Ok(())),
         }

@@ -75,6 +75,9 @@ async fn append(
     caller: Option<SpanContext>,
     deadline: Option<Instant>,
 ) -> Result<AppendedRequest, ApiError> {
+    if let Writer::Client(access) = &writer {
+        writes.schemas.validate(access, &request).await?;
+    }
     let mut appender = Appender::new(writer);
     let Some(transaction) = transaction_of(&request) else {
         return appender.append(writes, request, false, caller, writes.engine.clock.now());

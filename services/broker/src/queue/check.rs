@@ -3,6 +3,7 @@
 use super::Queues;
 use std::ops::RangeInclusive;
 use std::time::Duration;
+use thalweg_core::config::SchemaValidation;
 use thalweg_core::queue::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES, MAX_RECORDS, MAX_TOPICS};
 use thalweg_core::{ErrorCode, TopicName};
 use thalweg_partition::errors::unknown_topic;
@@ -112,6 +113,12 @@ pub fn dead_letter_topic(queues: &Queues, name: &str, may_be_missing: bool) -> R
         _ if thalweg_core::metadata::shards::SHARDED_TOPICS.contains(&name) => refuse("it is internal"),
         Some(topic) if topic.config.cleanup_policy.compact => {
             refuse("it is compacted, so it would lose letters")
+        }
+        Some(topic)
+            if topic.config.key_schema_validation.max(topic.config.value_schema_validation)
+                != SchemaValidation::Off =>
+        {
+            refuse("it validates records, so it would refuse letters")
         }
         None if !may_be_missing && TopicName::new(name).is_ok() => Err(unknown_topic(name)),
         _ => Ok(()),

@@ -1,7 +1,12 @@
 //! The schema registry. Each broker answers from its own copy, with the rules of `thalweg_schema`. A change is planned on
 //! a current copy, and is written only if no other change has come between (ADR 51).
 
+mod backup;
+mod records;
 mod replica;
+mod validate;
+
+pub use validate::Incoming;
 
 use crate::access::{Access, Caller};
 use crate::byte_budget::{ByteBudget, Charge};
@@ -14,13 +19,16 @@ use thalweg_core::ErrorCode;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
-use thalweg_schema::{Change, Registry, Rights, check_size};
+use thalweg_schema::{Change, Codecs, Registry, Rights, check_size};
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
 /// How many requests parse and compare schemas, or search all subjects, at the same time.
 const WORKERS: usize = 2;
+/// How many requests decode records at the same time, and how many validate records that need time.
+const RECORD_WORKERS: usize = 4;
 /// The most memory of the requests that wait or are being served, in KiB. Each counts for at least 16.
 const REQUESTS_KIB: (usize, usize) = (128 << 10, 16);
 /// How long a change is repeated while other changes come first.
@@ -31,12 +39,18 @@ type Answer<T> = Result<(T, Charge), ApiError>;
 
 /// The operations of `SchemaService`.
 pub struct Schemas {
-    replica: Replica,
+    local: Arc<Local>,
+    replica: Arc<Replica>,
     answers: Arc<ByteBudget>,
     requests: Semaphore,
     workers: Arc<Semaphore>,
     /// The changes of this broker take turns, so that they do not make each other fail.
     changing: Semaphore,
+    codecs: Arc<Codecs>,
+    decoders: Arc<Semaphore>,
+    /// Writes have workers of their own, so that they never wait for readers.
+    validators: Arc<Semaphore>,
+    saving: backup::Saving,
 }
 
 /// `read` or `write` on a topic includes reading its two subjects.
@@ -56,11 +70,16 @@ impl Schemas {
     /// A registry that has read nothing yet.
     pub fn new(local: &Arc<Local>, coordinators: &Arc<Coordinators>) -> Schemas {
         Schemas {
-            replica: Replica::new(Arc::clone(local), Arc::clone(coordinators)),
+            local: Arc::clone(local),
+            replica: Arc::new(Replica::new(Arc::clone(local), Arc::clone(coordinators))),
             answers: Arc::clone(&local.answers),
             requests: Semaphore::new(REQUESTS_KIB.0),
             workers: Arc::new(Semaphore::new(WORKERS)),
             changing: Semaphore::new(1),
+            codecs: Arc::default(),
+            decoders: Arc::new(Semaphore::new(RECORD_WORKERS)),
+            validators: Arc::new(Semaphore::new(RECORD_WORKERS)),
+            saving: backup::Saving::default(),
         }
     }
 
@@ -89,6 +108,9 @@ impl Schemas {
         caller: &Caller,
         request: v1::ConfigureSubjectRequest,
     ) -> Answer<v1::ConfigureSubjectResponse> {
+        if request.begin_empty && !self.exists() {
+            self.replica.create(caller, true).await?;
+        }
         self.change(caller, request, |registry, request, _| registry.configure(request)).await
     }
 
@@ -192,8 +214,9 @@ impl Schemas {
                     );
                 }
                 match self.replica.write(caller, &base, records).await? {
-                    Written::Yes => return Ok(answer),
-                    written => may_have_happened |= written == Written::Perhaps,
+                    Written::Yes(_) => return Ok(answer),
+                    Written::Perhaps => may_have_happened = true,
+                    Written::No => {}
                 }
             }
             Err(busy())
@@ -212,12 +235,8 @@ impl Schemas {
         request: Arc<R>,
         rule: Rule<R, T>,
     ) -> Result<T, ApiError> {
-        // The permit goes along, because the work goes on if the caller leaves.
-        let (worker, access) = (Arc::clone(&self.workers).acquire_owned().await, caller.access.clone());
-        let result = blocking::run(move || (rule(&on.registry, &request, &access), worker).0).await;
-        result.map_err(|error| {
-            ApiError::new(ErrorCode::Internal, format!("the registry has failed: {error}"))
-        })?
+        let access = caller.access.clone();
+        on_worker(&self.workers, move || rule(&on.registry, &request, &access)).await?
     }
 
     fn admit(&self, request: &impl Message) -> Result<SemaphorePermit<'_>, ApiError> {
@@ -232,6 +251,34 @@ impl Schemas {
         let charge = self.answers.charge(answer.encoded_len());
         (answer, charge)
     }
+}
+
+/// Does work on a thread that may block, as soon as one of these workers is free.
+async fn on_worker<T: Send + 'static>(
+    workers: &Arc<Semaphore>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let workers = Arc::clone(workers);
+    in_own_task(async move {
+        // The permit goes along, because the work goes on if the caller leaves.
+        let worker = workers.acquire_owned().await;
+        blocking::run(move || (work(), worker).0).await.map_err(failed)
+    })
+    .await
+}
+
+/// Runs a future that takes permits. The caller may be a stream that is not polled while its client does not read, and
+/// must not hold a permit then. The task ends if the caller leaves.
+async fn in_own_task<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+) -> Result<T, ApiError> {
+    let mut task = JoinSet::new();
+    task.spawn(work);
+    task.join_next().await.expect("the set has one task").map_err(failed)?
+}
+
+fn failed(error: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::Internal, format!("the registry has failed: {error}"))
 }
 
 /// A function of [`Registry`] that serves a request.

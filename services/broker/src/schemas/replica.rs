@@ -1,5 +1,6 @@
 //! [`Replica`]: this broker's copy of the registry. It follows the owner of `__schemas`, and writes through it.
 
+use super::in_own_task;
 use crate::access::Caller;
 use crate::coordinator::call::attempt;
 use crate::coordinator::{Coordinators, Repeat, Subject, unexpected_reply};
@@ -8,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use thalweg_core::metadata::features::SCHEMAS_LEVEL;
 use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
-use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
+use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicPartition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -29,14 +30,15 @@ const CREATE_WAIT: Duration = Duration::from_secs(20);
 pub struct Snapshot {
     /// The state.
     pub registry: Registry,
-    position: Option<SchemaLogPosition>,
+    /// The position.
+    pub position: Option<SchemaLogPosition>,
 }
 
 /// The result of a write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Written {
-    /// The records are durable.
-    Yes,
+    /// The records are durable, and have given this state.
+    Yes(Arc<Snapshot>),
     /// The registry has changed meanwhile, and nothing was written.
     No,
     /// The registry has changed meanwhile, perhaps by an earlier attempt of this write.
@@ -75,20 +77,30 @@ impl Replica {
     }
 
     /// A state that may lack the changes of the last second, or all since the owner has last answered.
-    pub async fn recent(&self, caller: &Caller) -> Arc<Snapshot> {
+    pub async fn recent(self: &Arc<Self>, caller: &Caller) -> Arc<Snapshot> {
         let now = Instant::now();
         let is_due = self.state().refresh_at.take_if(|at| *at <= now).is_some();
         if is_due {
             self.state().refresh_at = Some(now + FRESH_FOR);
-            if let Ok(_reading) = self.reading.try_acquire() {
-                let _ = timeout(REFRESH_WAIT, self.read(caller, false)).await;
-            }
+            let (replica, caller) = (Arc::clone(self), caller.clone());
+            let refresh = async move {
+                if let Ok(_reading) = replica.reading.try_acquire() {
+                    let _ = timeout(REFRESH_WAIT, replica.read(&caller, false)).await;
+                }
+                Ok(())
+            };
+            let _ = in_own_task(refresh).await;
         }
         Arc::clone(&self.state().snapshot)
     }
 
     /// A state with all changes that were answered before this call.
-    pub async fn current(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+    pub async fn current(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
+        let (replica, caller) = (Arc::clone(self), caller.clone());
+        in_own_task(async move { replica.read_with_proof(&caller).await }).await
+    }
+
+    async fn read_with_proof(&self, caller: &Caller) -> Result<Arc<Snapshot>, ApiError> {
         let needed = self.state().proofs.0 + 1;
         let late = |_| {
             ApiError::new(
@@ -146,24 +158,41 @@ impl Replica {
         base: &Snapshot,
         records: Vec<SchemaRecord>,
     ) -> Result<Written, ApiError> {
-        let Some(shard) = self.shard(base.position.is_some()).await?.filter(|_| base.position.is_some())
-        else {
-            let until = caller.cap(Instant::now() + CREATE_WAIT);
-            let version = self.local.controller.create_schemas_topic(until - Instant::now()).await?;
-            self.local.wait_applied(version.get(), until).await?;
-            return Ok(Written::No);
+        let shard = match self.shard(base.position.is_some()).await? {
+            Some(shard) if base.position.is_some() => shard,
+            Some(_) => return Ok(Written::No),
+            None => return self.create(caller, false).await.map(|()| Written::No),
         };
         let mut registry = base.registry.clone();
         records.iter().try_for_each(|record| registry.apply(record))?;
         let call = SchemaLogCall { position: base.position, records, needs_proof: false };
         Ok(match self.ask(caller, &shard, call).await? {
             (SchemaLogReply { is_written: true, position, .. }, _) => {
-                self.publish(Snapshot { registry, position }, false);
-                Written::Yes
+                let written = Snapshot { registry, position };
+                self.publish(written.clone(), false);
+                Written::Yes(Arc::new(written))
             }
             (_, true) => Written::Perhaps,
             (_, false) => Written::No,
         })
+    }
+
+    /// Has the controllers create the topic. With `is_forced`, they do it also if they may have lost an earlier one.
+    pub async fn create(&self, caller: &Caller, is_forced: bool) -> Result<(), ApiError> {
+        let until = caller.cap(Instant::now() + CREATE_WAIT);
+        let version = self.local.controller.create_schemas_topic(is_forced, until - Instant::now()).await?;
+        self.local.wait_applied(version.get(), until).await
+    }
+
+    /// The id of the registry's topic, if this broker's metadata has it.
+    pub fn topic_id(&self) -> Option<TopicId> {
+        self.local
+            .engine
+            .metadata
+            .image()
+            .topic(SCHEMAS_TOPIC)
+            .filter(|topic| topic.internal)
+            .map(|topic| topic.id)
     }
 
     /// Also returns whether an earlier attempt may have been executed.

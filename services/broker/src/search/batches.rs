@@ -1,12 +1,15 @@
 //! Applies a filter to stored batches, forwards or backwards.
 
+use crate::access::Access;
 use crate::read::decode;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::Range;
-use thalweg_core::batch::{BatchError, BatchIter};
+use thalweg_core::batch::{BatchError, BatchIter, RecordView};
 use thalweg_filter::Filter;
 use thalweg_proto::v1;
+use thalweg_schema::RecordReader;
+use tonic_prost::prost::Message;
 
 /// Where a search of batches stops.
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +36,19 @@ pub struct Matches {
 
 /// The size of a record in an answer, in bytes.
 pub fn weight(found: &v1::FoundRecord) -> usize {
-    found.record.as_ref().map_or(0, decode::weight)
+    found.record.as_ref().map_or(0, decode::weight) + found.decoded.as_ref().map_or(0, Message::encoded_len)
+}
+
+/// Decodes records with the schemas that a caller may read.
+pub struct Decoder<'a, 'r> {
+    pub reader: &'a mut RecordReader<'r>,
+    pub access: &'a Access,
+}
+
+impl Decoder<'_, '_> {
+    fn decode(&mut self, record: &RecordView<'_>) -> v1::DecodedRecord {
+        self.reader.decode(self.access, (record.key, record.value), || record.headers.iter())
+    }
 }
 
 /// Searches these offsets in whole batches. Asks `is_late` after each batch.
@@ -41,6 +56,7 @@ pub fn search(
     data: &[u8],
     offsets: Range<i64>,
     (filter, backwards): (&Filter, bool),
+    mut decoder: Option<Decoder<'_, '_>>,
     limits: Limits,
     is_late: impl Fn() -> bool,
 ) -> Result<Matches, BatchError> {
@@ -66,7 +82,10 @@ pub fn search(
                     continue;
                 }
                 reached = reached.filter(|_| backwards).or(Some(record.timestamp.as_millis()));
-                if filter.matches_record(&record) {
+                let decoded =
+                    decoder.as_mut().filter(|_| !filter.is_empty()).map(|decoder| decoder.decode(&record));
+                let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
+                if filter.matches_decoded((record.key, record.value), json, || record.headers.iter()) {
                     matches.push_back(record);
                     if matches.len() > wanted {
                         matches.pop_front();
@@ -79,8 +98,10 @@ pub fn search(
             while let Some(record) = if backwards { matches.pop_back() } else { matches.pop_front() } {
                 // A copy, so that the answer does not hold all that was searched.
                 let copy = decode::to_proto(&record, header, Bytes::copy_from_slice);
-                found.bytes += decode::weight(&copy);
-                found.records.push(v1::FoundRecord { record: Some(copy), outcome: outcome.into() });
+                let decoded = decoder.as_mut().map(|decoder| decoder.decode(&record));
+                let one = v1::FoundRecord { record: Some(copy), outcome: outcome.into(), decoded };
+                found.bytes += weight(&one);
+                found.records.push(one);
                 if found.records.len() == limits.records || found.bytes >= limits.bytes {
                     found.stopped_at = Some(record.offset.get() + i64::from(!backwards));
                     found.reached_timestamp_ms = Some(record.timestamp.as_millis());

@@ -18,9 +18,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thalweg_core::BrokerId;
 use thalweg_core::access::{Operation, Resource};
+use thalweg_core::metadata::features::VALIDATION_LEVEL;
 use thalweg_partition::errors::{another_topic, unknown_topic};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_schema::MAX_JSON_BYTES;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::{Code, Response};
@@ -63,6 +65,7 @@ impl Searches {
             return Err(another_topic(topic));
         }
         options.request.topic_id = known.id.0.to_vec().into();
+        options.request.decode &= self.forwarder.writes.schemas.exists();
         let options = Arc::new(options);
         let answer = match caller.source {
             Source::Client => self.at_leaders(&options, ranges).await?,
@@ -114,7 +117,7 @@ impl Searches {
         Ok(v1::SearchResponse { results, searched_bytes: searched.load(Ordering::Relaxed) })
     }
 
-    /// Has a leader search its ranges. This broker does it if it is the leader, or if the leader's version cannot.
+    /// Has a leader search its ranges. This broker does it if it is the leader, or if the leader cannot.
     async fn at_leader(
         &self,
         leader: Option<BrokerId>,
@@ -122,8 +125,15 @@ impl Searches {
         ranges: Vec<v1::SearchRange>,
         budget: Budget,
     ) -> Result<v1::SearchResponse, Failure> {
-        if let Some(leader) = leader {
-            let most = options::MAX_ANSWER_BYTES + self.forwarder.config.limits.max_inflated_bytes;
+        // The leader does not know which schemas the caller may read.
+        let may_decode = || {
+            options.caller.access.reader().is_none_or(|reader| reader.is_super_user)
+                && self.forwarder.engine.metadata.image().feature_level() >= VALIDATION_LEVEL
+        };
+        if let Some(leader) = leader.filter(|_| !options.request.decode || may_decode()) {
+            let most = options::MAX_ANSWER_BYTES
+                + 2 * MAX_JSON_BYTES
+                + self.forwarder.config.limits.max_inflated_bytes;
             let call = |channel, request| async move {
                 match ConsumerServiceClient::new(channel)
                     .max_decoding_message_size(most)

@@ -19,6 +19,8 @@ pub struct Options {
     /// The most records from each range.
     pub max_records: usize,
     pub budget: Budget,
+    /// The caller, whose rights decide which schemas are used.
+    pub caller: Caller,
 }
 
 /// How much a search may still do.
@@ -79,7 +81,7 @@ impl Options {
         let filter =
             request.filter.parse().map_err(|error| ApiError::invalid("filter", format!("{error}")))?;
         let max_records = limit("max_records", request.max_records, 100, 10_000)?;
-        Ok((Options { request, filter, max_records, budget }, ranges))
+        Ok((Options { request, filter, max_records, budget, caller: caller.clone() }, ranges))
     }
 
     /// The request for another broker.

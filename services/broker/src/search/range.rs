@@ -1,6 +1,6 @@
 //! Searches ranges of offsets, one piece after another.
 
-use super::batches::{self, Limits};
+use super::batches::{self, Decoder, Limits};
 use super::options::{Budget, Options};
 use super::{ANSWER_MARGIN, LEADER_WAIT, Searches, untouched};
 use crate::byte_budget::Charge;
@@ -14,6 +14,7 @@ use thalweg_partition::errors;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
+use thalweg_schema::RecordReader;
 use tokio::time::{Instant, timeout_at};
 
 /// The sizes of the first and the largest piece, in bytes. Each piece is twice as large as the one before.
@@ -171,11 +172,20 @@ impl RangeSearch<'_> {
         };
         let (options, data, wanted) = (Arc::clone(self.options), piece.data.clone(), offsets.clone());
         let until = self.budget.until;
-        let found = blocking::run(move || {
+        let search = move |reader: Option<&mut RecordReader<'_>>| {
+            let decoder = reader.map(|reader| Decoder { reader, access: &options.caller.access });
             let what = (&options.filter, options.request.backwards);
-            batches::search(&data, wanted, what, limits, || Instant::now() >= until)
-        });
-        let found = found.await.map_err(|error| errors::internal("the search failed", error))?;
+            batches::search(&data, wanted.clone(), what, decoder, limits, || Instant::now() >= until)
+        };
+        let found = match self.options.request.decode {
+            true => {
+                let schemas = &self.searches.forwarder.writes.schemas;
+                schemas.with_decoder(&self.options.caller, move |reader| search(Some(reader))).await?
+            }
+            false => blocking::run(move || search(None))
+                .await
+                .map_err(|error| errors::internal("the search failed", error))?,
+        };
         let mut found = found.map_err(|error| {
             ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
         })?;

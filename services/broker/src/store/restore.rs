@@ -151,6 +151,13 @@ pub async fn restore_stored_topic(
     if let Some(newest) = written.iter().flatten().max().filter(|_| !has_retention) {
         check_retention(&topic.overrides, local.engine.clock.now().millis_since(*newest))?;
     }
+    let schema_count = match request.without_schemas {
+        true => 0,
+        false => groups.forwarder.writes.schemas.restore(caller, store, owner).await.map_err(|error| {
+            let message = format!("the schemas of the records cannot be restored: {}", error.message);
+            ApiError::new(error.code, message).with_field("without_schemas")
+        })?,
+    };
     let adopt = |(index, manifest)| adopt(store, manifest, id, PartitionId(index));
     let states: Vec<_> = stream::iter((0..).zip(manifests))
         .map(adopt)
@@ -179,6 +186,7 @@ pub async fn restore_stored_topic(
         groups,
         saved_at_ms,
         is_folder_shared,
+        schema_count: count(schema_count).unsigned_abs(),
     })
 }
 

@@ -127,6 +127,9 @@ impl State {
         }
         if image.active_brokers().next().is_some_and(|first| first.id == engine.me) {
             self.backups.save(groups, store, &image, users != Users::Others).await?;
+            if let Err(error) = groups.forwarder.writes.schemas.save(store).await {
+                tracing::warn!("{}", error.message);
+            }
             self.purge(local, store, &image).await?;
         } else {
             self.backups = Backups::default();

@@ -6,6 +6,7 @@ use crate::config::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::quorum::{Quorum, no_leader};
 use crate::recovery::Recoveries;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_core::config::Overrides;
 use thalweg_core::group::OFFSETS_TOPIC;
@@ -30,9 +31,6 @@ const MESSAGE_BYTES: &str = "8388608";
 
 /// How long brokers may take to report data that they have set aside, once there are enough brokers.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
-
-/// The same for `__schemas` after a restore of the controllers. Brokers that are down must be fenced by then.
-const FENCING_WAIT: Duration = Duration::from_secs(15);
 
 /// An internal topic and its wanted settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +60,8 @@ pub struct InternalTopic {
     wanted: InternalTopicSpec,
     /// Whether anybody needs the topic.
     is_needed: Arc<watch::Sender<bool>>,
+    /// Whether it is not created after a loss of the metadata. Brokers that the controllers no longer know may have it.
+    awaits_earlier: Arc<AtomicBool>,
 }
 
 impl InternalTopic {
@@ -73,7 +73,11 @@ impl InternalTopic {
             partitions: config.offsets_topic_partitions,
             replication_factor: config.offsets_topic_replication_factor,
         };
-        InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(true)) }
+        InternalTopic {
+            wanted,
+            is_needed: Arc::new(watch::Sender::new(true)),
+            awaits_earlier: Arc::default(),
+        }
     }
 
     /// `__transaction_state`. It is needed from the first call of [`create`](InternalTopic::create) on.
@@ -84,7 +88,11 @@ impl InternalTopic {
             partitions: config.transactions_topic_partitions,
             replication_factor: config.transactions_topic_replication_factor,
         };
-        InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(false)) }
+        InternalTopic {
+            wanted,
+            is_needed: Arc::new(watch::Sender::new(false)),
+            awaits_earlier: Arc::default(),
+        }
     }
 
     /// `__schemas`, with as many replicas as `__consumer_offsets`. It is needed from the first call of
@@ -96,7 +104,25 @@ impl InternalTopic {
             partitions: 1,
             replication_factor: config.offsets_topic_replication_factor,
         };
-        InternalTopic { wanted, is_needed: Arc::new(watch::Sender::new(false)) }
+        InternalTopic {
+            wanted,
+            is_needed: Arc::new(watch::Sender::new(false)),
+            awaits_earlier: Arc::new(true.into()),
+        }
+    }
+
+    /// Allows an empty topic although the metadata was lost.
+    pub fn give_up_earlier(&self) {
+        self.awaits_earlier.store(false, Ordering::Relaxed);
+    }
+
+    fn next(&self, image: &MetadataImage, is_needed: bool) -> Next {
+        match next(image, self.wanted, is_needed) {
+            Next::Create if self.awaits_earlier.load(Ordering::Relaxed) && image.was_recovered() => {
+                Next::AwaitEarlier
+            }
+            next => next,
+        }
     }
 
     /// Waits until the topic exists. Returns the version of metadata that contains it. Call this on the
@@ -110,7 +136,7 @@ impl InternalTopic {
             loop {
                 changed.borrow_and_update();
                 let image = quorum.published().image();
-                match next(&image, self.wanted, true) {
+                match self.next(&image, true) {
                     Next::Nothing => return Ok(image.version()),
                     Next::Create => _ = self.is_needed.send_replace(true),
                     // The cluster is being founded.
@@ -159,19 +185,17 @@ impl InternalTopic {
                 }
                 continue;
             }
-            if next(&image, wanted, true) == Next::Create {
+            if self.next(&image, true) == Next::Create {
                 possible.get_or_insert_with(Instant::now);
             } else if wanted.name == SCHEMAS_TOPIC {
                 possible = None;
             }
-            let next = next(&image, wanted, is_needed);
+            let next = self.next(&image, is_needed);
             if logged.replace(next) != Some(next) {
                 log_wait(next, &image, wanted);
             }
-            let may_be_lost = wanted.name == SCHEMAS_TOPIC && image.was_recovered();
-            let reported =
-                possible.unwrap_or_else(Instant::now) + if may_be_lost { FENCING_WAIT } else { REPORT_WAIT };
-            if next == Next::Create && (may_have_old_data || may_be_lost) && Instant::now() < reported {
+            let reported = possible.unwrap_or_else(Instant::now) + REPORT_WAIT;
+            if next == Next::Create && may_have_old_data && Instant::now() < reported {
                 // Brokers report within a few seconds that they have set the topic aside. A new topic would
                 // take its name, so wait for the reports first.
                 tokio::time::sleep_until(reported).await;
@@ -218,6 +242,8 @@ enum Next {
     AwaitBrokers,
     /// Brokers that are down may have all replicas of an earlier topic, which the metadata has lost.
     AwaitReports,
+    /// The metadata was lost, and a user has not said that there is no earlier topic.
+    AwaitEarlier,
     /// A user's topic has the name. It was created before the name was reserved.
     NameTaken,
     /// Create the topic.
@@ -263,7 +289,12 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
             "{} cannot be served: a user's topic has the name of the cluster's own; delete it",
             wanted.users
         ),
-        Next::Nothing | Next::AwaitLevel | Next::AwaitCoordinator | Next::AwaitReports | Next::Create => {}
+        Next::Nothing
+        | Next::AwaitLevel
+        | Next::AwaitCoordinator
+        | Next::AwaitReports
+        | Next::AwaitEarlier
+        | Next::Create => {}
     }
 }
 
@@ -298,6 +329,11 @@ impl InternalTopicSpec {
                 let message = format!(
                     "{name} is not created while brokers are down that may have an earlier one; start or unregister them"
                 );
+                ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
+            }
+            Next::AwaitEarlier => {
+                let message = "the controllers were lost or restored, and brokers that are down may have the registry; start them. \
+                    If there is no registry to wait for: thalweg schema configure --begin-empty";
                 ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
             }
             Next::AwaitBrokers => {

@@ -185,8 +185,11 @@ impl Internal {
 
     async fn create_schemas_topic(
         &self,
-        _: wire::CreateSchemasTopicRequest,
+        request: wire::CreateSchemasTopicRequest,
     ) -> Result<wire::CreateSchemasTopicResponse, ApiError> {
+        if request.is_forced {
+            self.on_demand.schemas.give_up_earlier();
+        }
         let version = self.on_demand.schemas.create(&self.quorum).await?;
         Ok(wire::CreateSchemasTopicResponse { metadata_version: version.get() })
     }

@@ -41,6 +41,7 @@ pub struct CopyArgs {
   thalweg produce events --key-separator : users.txt
   echo hello | thalweg produce events --key user:1
   thalweg produce accounts --key user:1 --null-value   delete a key from a compacted topic
+  thalweg produce orders --encode orders.jsonl         encode each line with the schema of orders-value
   thalweg produce events -o json --acks all < lines    print the offset of each record
   thalweg consume events --from-beginning --timeout-ms 1000 -o json > saved
   thalweg produce copy saved                           write exported records again, with keys, headers and timestamps
@@ -117,6 +118,33 @@ pub struct ProduceArgs {
     /// --transactional-id
     #[arg(long, env = "THALWEG_TRANSACTION_TIMEOUT_MS", value_name = "MS", default_value_t = 60_000, value_parser = millis)]
     pub transaction_timeout_ms: u64,
+    /// The flags for records with a schema
+    #[command(flatten)]
+    pub encoding: EncodingArgs,
+}
+
+/// The schemas with which `produce` encodes JSON.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Schemas")]
+pub struct EncodingArgs {
+    /// Each value is JSON. Encode it with the latest schema of the subject TOPIC-value. Empty lines are ignored
+    #[arg(long, env = "THALWEG_ENCODE", value_parser = FalseyValueParser::new())]
+    pub encode: bool,
+    /// Encode the values with a schema of this subject
+    #[arg(long, env = "THALWEG_SUBJECT", value_name = "SUBJECT")]
+    pub subject: Option<String>,
+    /// Encode the values with this version of the subject
+    #[arg(long, env = "THALWEG_SCHEMA_VERSION", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    pub schema_version: Option<i32>,
+    /// Encode the values as this message of a schema in Protobuf [default: the first one]
+    #[arg(long, env = "THALWEG_SCHEMA_MESSAGE", value_name = "NAME")]
+    pub message: Option<String>,
+    /// Each key is JSON. Encode it with the latest schema of the subject TOPIC-key
+    #[arg(long, env = "THALWEG_ENCODE_KEY", value_parser = FalseyValueParser::new())]
+    pub encode_key: bool,
+    /// Encode the keys with the latest schema of this subject
+    #[arg(long, env = "THALWEG_KEY_SUBJECT", value_name = "SUBJECT")]
+    pub key_subject: Option<String>,
 }
 
 /// Format of the input of `produce`.
@@ -139,6 +167,7 @@ pub enum InputFormat {
   thalweg consume events --partition 0 --offset 42 --max-records 1
   thalweg consume events --time 2026-01-31T12:00:00Z
   thalweg consume events -f '%t/%p@%o %k: %s\\n'
+  thalweg consume orders --decode                      print Avro and Protobuf as JSON
   thalweg consume events audit --group billing --auto-offset-reset earliest
   thalweg consume --pattern 'events-.*'                all topics with such a name, also new ones
   thalweg consume --pattern 'events-.*' --group billing --instance-id worker-1
@@ -221,6 +250,9 @@ pub struct ConsumeArgs {
     /// Output format of each record, for example '%t/%p@%o %k: %s\n'. The format codes are listed below
     #[arg(short, long, env = "THALWEG_FORMAT", value_name = "FORMAT", value_parser = crate::format::Format::parse)]
     pub format: Option<crate::format::Format>,
+    /// Print keys and values that name a schema as JSON. The filter then sees this JSON
+    #[arg(long, env = "THALWEG_DECODE_SCHEMAS", value_parser = FalseyValueParser::new(), conflicts_with = "formatter")]
+    pub decode: bool,
     /// Decode the records of an internal topic instead of printing their bytes
     #[arg(long, env = "THALWEG_FORMATTER", value_enum, value_name = "F", conflicts_with = "format")]
     pub formatter: Option<Formatter>,

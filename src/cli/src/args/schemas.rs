@@ -16,10 +16,11 @@ pub enum SchemaCommand {
     /// Add a schema to a subject as its next version, if it is compatible
     #[command(after_help = "Examples:
   thalweg schema register orders-value order.avsc
-  thalweg schema register money.proto money.proto
+  thalweg schema register orders-value shop/order.proto --include protos
   thalweg schema register orders-value order.proto --reference money.proto=money.proto:1
 
-The subjects of a topic are TOPIC-key and TOPIC-value.")]
+The subjects of a topic are TOPIC-key and TOPIC-value. The files that a schema uses are registered first, each in a
+subject with its name: the path of an import, Avro's full name, or the path in a $ref.")]
     Register {
         #[command(flatten)]
         schema: SchemaFile,
@@ -51,6 +52,28 @@ The subjects of a topic are TOPIC-key and TOPIC-value.")]
         #[arg(long, env = "THALWEG_SCHEMA_ID", value_name = "ID", conflicts_with = "subject")]
         id: Option<i32>,
     },
+    /// Print the difference between two versions of a subject
+    #[command(visible_alias = "diff")]
+    Compare {
+        /// Name of the subject
+        #[arg(value_name = "SUBJECT")]
+        subject: String,
+        /// Number of the old version. Default: the one before the new one
+        #[arg(value_name = "OLD", value_parser = clap::value_parser!(i32).range(1..))]
+        old: Option<i32>,
+        /// Number of the new version. Default: the latest one
+        #[arg(value_name = "NEW", value_parser = clap::value_parser!(i32).range(1..))]
+        new: Option<i32>,
+    },
+    /// Copy all versions and levels of compatibility to a file, or to another registry
+    Export(TransferArgs),
+    /// Copy all versions and levels of compatibility from a file, or from another registry. They keep their ids
+    #[command(after_help = "Examples:
+  thalweg schema import http://registry:8081
+  thalweg schema import schemas.json
+
+The registry takes no other new versions meanwhile. The command can run again, and then copies what is new.")]
+    Import(TransferArgs),
     /// Delete one or all versions of a subject. Their ids still work, until they are deleted permanently
     Delete {
         /// Name of the subject
@@ -86,6 +109,23 @@ pub struct SchemaFile {
     /// $ref. Without a version, the latest one is used. Can be repeated
     #[arg(long = "reference", env = "THALWEG_SCHEMA_REFERENCE", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
     pub references: Vec<SchemaReference>,
+    /// Folder with files that the schema uses. Can be repeated. The folder of FILE is searched too, and for Protobuf
+    /// the folders above it
+    #[arg(short = 'I', long = "include", env = "THALWEG_SCHEMA_INCLUDE", value_name = "FOLDER")]
+    pub includes: Vec<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct TransferArgs {
+    /// A file, - for standard input or output, or the URL of a registry with Confluent's API
+    #[arg(value_name = "FILE|URL", default_value = "-")]
+    pub place: String,
+    /// File with USER:PASSWORD or with a token for the other registry
+    #[arg(long, env = "THALWEG_REGISTRY_CREDENTIAL_FILE", value_name = "FILE")]
+    pub registry_credential_file: Option<PathBuf>,
+    /// File with the CA of the other registry. Default: the CAs that this machine trusts
+    #[arg(long, env = "THALWEG_REGISTRY_CA_FILE", value_name = "FILE")]
+    pub registry_ca_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -115,6 +155,9 @@ pub struct ConfigureArgs {
     /// Allow the mode import although there are versions
     #[arg(long, env = "THALWEG_SCHEMA_FORCE", value_parser = FalseyValueParser::new())]
     pub force: bool,
+    /// After the controllers were lost or restored: say that no broker has an earlier registry, so that a new one may begin
+    #[arg(long, env = "THALWEG_SCHEMA_BEGIN_EMPTY", value_parser = FalseyValueParser::new(), conflicts_with = "subject")]
+    pub begin_empty: bool,
 }
 
 fn reference(text: &str) -> Result<SchemaReference, &'static str> {
@@ -130,13 +173,13 @@ fn proto_name(prefix: &str, text: &str) -> String {
     format!("{prefix}{}", text.to_ascii_uppercase().replace('-', "_"))
 }
 
-fn compatibility(text: &str) -> Result<Compatibility, &'static str> {
+pub fn compatibility(text: &str) -> Result<Compatibility, &'static str> {
     let level = Compatibility::from_str_name(&proto_name("COMPATIBILITY_", text))
         .filter(|level| *level != Compatibility::Unspecified);
     level.ok_or("expected none, backward, forward or full, the last three also with -transitive")
 }
 
-fn mode(text: &str) -> Result<SubjectMode, &'static str> {
+pub fn mode(text: &str) -> Result<SubjectMode, &'static str> {
     let mode = SubjectMode::from_str_name(&proto_name("SUBJECT_MODE_", text))
         .filter(|mode| *mode != SubjectMode::Unspecified);
     mode.ok_or("expected readwrite, readonly, readonly-override or import")

@@ -64,6 +64,9 @@ pub enum StoreCommand {
         /// Topic setting that replaces the saved one, for example retention.ms=-1. Can be repeated
         #[arg(short, long = "config", env = "THALWEG_CONFIG", value_name = "K=V", value_parser = key_value)]
         configs: Vec<(String, String)>,
+        /// Do not add the old cluster's schemas to the registry. The ids in the records may then name other schemas
+        #[arg(long, env = "THALWEG_WITHOUT_SCHEMAS", value_parser = clap::builder::FalseyValueParser::new())]
+        without_schemas: bool,
     },
     /// Say that no copy of this cluster uses its folder, so that the brokers delete unused objects again
     Claim,

@@ -1,5 +1,6 @@
 //! `thalweg consume`: prints records as they arrive, on its own or as a member of a consumer group.
 
+mod decoder;
 mod ends;
 mod group_ends;
 mod last_records;
@@ -35,7 +36,7 @@ async fn consume(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {
     if let Some(rack) = args.member.rack.as_deref().filter(|rack| !rack.is_empty()) {
         note_unknown_rack(&client, rack).await;
     }
-    let mut printer = Printer::new(global, &args);
+    let mut printer = Printer::new(global, &args, &client);
     if let Some(group) = &args.member.group {
         return member::run(&client, group, &args, printer).await;
     }

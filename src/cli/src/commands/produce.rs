@@ -1,5 +1,6 @@
 //! `thalweg produce`: writes one record per line of input.
 
+mod encoder;
 mod input;
 mod outcomes;
 mod transactions;
@@ -10,6 +11,7 @@ use crate::connect::{connect, refused};
 use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
 use crate::leader::warn_without_leader;
+use encoder::Encoder;
 use indicatif::{ProgressBar, ProgressStyle};
 use input::{Input, InputRecord, LineLocation};
 use outcomes::{Failure, Printer, Results};
@@ -56,7 +58,7 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         printer: (global.output == OutputFormat::Json).then(Printer::start),
     };
     let progress = progress_bar(&args.files);
-    let mut input = Input::open(&args, &metadata, &progress)?;
+    let mut input = Input::open(&args, &metadata, &progress, Encoder::of(&args, client.admin()))?;
     let sent = match &args.transactional_id {
         None => sending.without_transactions(&client, config, &mut input).await,
         Some(id) => transactions::run(&sending, &client, config, id, &mut input).await,
@@ -118,7 +120,7 @@ impl Sending<'_> {
         let delivered = self.results.delivered();
         if let Some(Failure { error, place }) = self.results.take_failure() {
             let failed = self.results.failed();
-            let failure = self.failed(at(place.as_ref(), &error), error.code());
+            let failure = self.failed(at(place.as_ref(), &outcomes::reason(&error)), error.code());
             return Err(
                 failure.with_detail(format_args!(" ({delivered} records were written, {failed} were not)"))
             );

@@ -1,6 +1,11 @@
 //! `thalweg schema`: manage the schema registry.
 
+mod compare;
+mod content;
 mod file;
+mod imports;
+mod rest;
+mod transfer;
 
 use crate::args::schemas::{ConfigureArgs, SchemaArgs, SchemaCommand, SchemaFile};
 use crate::connect::{connect, refused};
@@ -8,6 +13,7 @@ use crate::error::CliError;
 use crate::global::{Global, OutputFormat};
 use crate::output::{comma, print_json, print_line, print_lines, table};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use thalweg_client::{Admin, ClientError, proto};
 use thalweg_core::ErrorCode;
 
@@ -26,6 +32,10 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
             let line = format!("deleted from subject {subject}{how}: version {}", comma(&versions));
             (vec![line], json!({"subject": subject, "versions": versions, "permanent": permanent}))
         }
+        SchemaCommand::Compare { subject, old, new } => compare::run(&admin, subject, old, new).await?,
+        SchemaCommand::Export(args) if args.place == "-" => return transfer::print(admin).await,
+        SchemaCommand::Export(args) => transfer::export(admin, &args).await?,
+        SchemaCommand::Import(args) => transfer::import(admin, &args).await?,
         SchemaCommand::Configure(args) => configure(&admin, args).await?,
     };
     match global.output {
@@ -38,25 +48,46 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
 type Output = Result<(Vec<String>, Value), CliError>;
 
 async fn register(admin: &Admin, file: SchemaFile, normalize: bool) -> Output {
-    let request = proto::RegisterSchemaRequest {
-        schema: Some(file::read(&file)?),
-        subject: file.subject,
-        normalize,
-        ..Default::default()
-    };
-    let proto::RegisterSchemaResponse { version, is_new } =
-        admin.register_schema(&request).await.map_err(request_error)?;
-    let proto::SchemaVersion { subject, version, id, guid, .. } = version.unwrap_or_default();
-    let line = match is_new {
-        true => format!("registered version {version} of subject {subject}, with id {id}"),
-        false => format!("subject {subject} has this schema already: version {version}, with id {id}"),
-    };
-    Ok((vec![line], json!({"subject": subject, "version": version, "id": id, "guid": guid, "new": is_new})))
+    let (schema, imports) = imports::read(&file)?;
+    let (mut lines, mut values, mut numbers) = (Vec::new(), Vec::new(), HashMap::new());
+    let own = proto::SchemaImport { subject: file.subject.clone(), schema: Some(schema) };
+    for proto::SchemaImport { subject, mut schema } in imports.into_iter().chain([own]) {
+        for reference in
+            schema.iter_mut().flat_map(|schema| &mut schema.references).filter(|one| one.version == -1)
+        {
+            reference.version = numbers.get(&reference.subject).copied().unwrap_or(-1);
+        }
+        let request = proto::RegisterSchemaRequest { subject, schema, normalize, ..Default::default() };
+        // The imports before a refused schema stay registered.
+        let answer = admin
+            .register_schema(&request)
+            .await
+            .inspect_err(|_| lines.iter().for_each(|line| eprintln!("{line}")));
+        let answer = answer.map_err(|error| match request.subject == file.subject {
+            true => request_error(error),
+            false => request_error(error)
+                .with_detail(format_args!(" (in {}, which the schema uses)", request.subject)),
+        })?;
+        let (proto::SchemaVersion { subject, version, id, guid, .. }, is_new) =
+            (answer.version.unwrap_or_default(), answer.is_new);
+        lines.push(match is_new {
+            true => format!("registered version {version} of subject {subject}, with id {id}"),
+            false => format!("subject {subject} has this schema already: version {version}, with id {id}"),
+        });
+        values.push(json!({"subject": subject, "version": version, "id": id, "guid": guid, "new": is_new}));
+        numbers.insert(subject, version);
+    }
+    let mut value = values.pop().unwrap_or_default();
+    if !values.is_empty() {
+        value["imports"] = values.into();
+    }
+    Ok((lines, value))
 }
 
 async fn check(global: &Global, admin: &Admin, file: SchemaFile) -> Result<(), CliError> {
+    let (schema, imports) = imports::read(&file)?;
     let request =
-        proto::CheckSchemaRequest { schema: Some(file::read(&file)?), subject: file.subject, version: None };
+        proto::CheckSchemaRequest { schema: Some(schema), subject: file.subject, version: None, imports };
     let (subject, problems) =
         (&request.subject, admin.check_schema(&request).await.map_err(request_error)?.problems);
     match global.output {
@@ -143,17 +174,25 @@ async fn show(admin: &Admin, subject: Option<String>, version: Option<i32>, id: 
 }
 
 async fn configure(admin: &Admin, args: ConfigureArgs) -> Output {
-    let ConfigureArgs { subject, compatibility, always_normalize: normalize, mode, unset, force } = args;
+    let ConfigureArgs {
+        subject,
+        compatibility,
+        always_normalize: normalize,
+        mode,
+        unset,
+        force,
+        begin_empty,
+    } = args;
     let subject = subject.unwrap_or_default();
     let set = proto::SubjectSettings {
         compatibility: compatibility.unwrap_or_default().into(),
         normalize,
         mode: mode.unwrap_or_default().into(),
     };
-    let settings = if set == proto::SubjectSettings::default() && unset.is_empty() {
+    let settings = if set == proto::SubjectSettings::default() && unset.is_empty() && !begin_empty {
         admin.describe_subject(&proto::DescribeSubjectRequest { subject }).await.map_err(request_error)?
     } else {
-        let request = proto::ConfigureSubjectRequest { subject, set: Some(set), unset, force };
+        let request = proto::ConfigureSubjectRequest { subject, set: Some(set), unset, force, begin_empty };
         admin.configure_subject(&request).await.map_err(request_error)?.after.unwrap_or_default()
     };
     let (own, effective) = (settings.own.unwrap_or_default(), settings.effective.unwrap_or_default());
@@ -189,14 +228,14 @@ fn format_name(schema: &proto::Schema) -> String {
 const LIST_HINT: &str = "list the subjects: thalweg schema list --deleted";
 
 /// Converts an error, and adds a hint.
-fn request_error(error: ClientError) -> CliError {
+pub fn request_error(error: ClientError) -> CliError {
     let hint = match error.code() {
         Some(ErrorCode::UnknownSubject | ErrorCode::UnknownSchema) => LIST_HINT,
         Some(ErrorCode::IncompatibleSchema) => {
             "change the schema, or the level: thalweg schema configure SUBJECT --compatibility LEVEL"
         }
         Some(ErrorCode::InvalidSchema) => {
-            "check the file, its --format, and that each schema that it uses has a --reference"
+            "check the file and its --format. Each schema that it uses must be in a folder of --include, or have a --reference"
         }
         Some(ErrorCode::MessageTooLarge) => "split the schema, and use references",
         Some(ErrorCode::PolicyViolation | ErrorCode::SchemaInUse) => return CliError::failed(error),

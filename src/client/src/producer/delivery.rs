@@ -148,7 +148,7 @@ impl BatchState {
         Some(match &part.result {
             Err(error) => {
                 self.reported_failures.fetch_add(1, Ordering::Relaxed);
-                Err(error.clone())
+                Err(error.of_record(index - part.first))
             }
             Ok(written) => Ok(RecordMetadata {
                 topic: self.topic.clone(),

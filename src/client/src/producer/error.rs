@@ -125,6 +125,19 @@ pub enum DeliveryError {
 }
 
 impl DeliveryError {
+    /// The error of a batch, for the record at this place in it. Only the invalid record keeps the [`ApiError::record`].
+    pub(crate) fn of_record(&self, place: u32) -> DeliveryError {
+        match self {
+            DeliveryError::Refused(error)
+                if error.record().is_some_and(|(invalid, _)| invalid != place as usize) =>
+            {
+                let message = format!("another record of the batch is not valid; {}", error.message);
+                DeliveryError::Refused(Arc::new(ApiError::new(error.code, message)))
+            }
+            _ => self.clone(),
+        }
+    }
+
     /// The broker's error code, if a broker answered.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

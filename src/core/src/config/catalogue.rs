@@ -1,5 +1,5 @@
-//! All configuration keys of topics. Names, defaults and limits are those of Kafka; `write.caching` and
-//! `remote.max.lag.ms` are specific to Thalweg.
+//! All configuration keys of topics. Names, defaults and limits are those of Kafka; `write.caching`,
+//! `remote.max.lag.ms` and the validation are specific to Thalweg.
 
 use super::CleanupPolicy;
 use super::LocalLimit;
@@ -41,7 +41,7 @@ pub struct ConfigKey {
 impl ConfigKey {
     /// The key with this name.
     pub fn find(name: &str) -> Option<&'static ConfigKey> {
-        CATALOGUE.iter().chain(WITHOUT_EFFECT).find(|key| key.name == name)
+        CATALOGUE.iter().chain(WITHOUT_EFFECT).chain(OTHER_NAMES).find(|key| key.name == name)
     }
 }
 
@@ -65,6 +65,28 @@ fn unless_never(number: i64) -> Option<i64> {
 /// Kafka uses `-1` for "no limit".
 fn unless_negative(number: i64) -> Option<i64> {
     (number >= 0).then_some(number)
+}
+
+const VALIDATION: Kind = Kind::Choice(&["off", "id", "full"]);
+
+/// The names that Confluent and Redpanda have for the validation. They are not described unless they are set.
+pub static OTHER_NAMES: &[ConfigKey] = &[
+    for_keys("confluent.key.schema.validation"),
+    for_values("confluent.value.schema.validation"),
+    for_keys("redpanda.key.schema.id.validation"),
+    for_values("redpanda.value.schema.id.validation"),
+];
+
+const fn for_keys(name: &'static str) -> ConfigKey {
+    let doc = "If true, the same as key.schema.validation=id.";
+    let set = |config: &mut TopicConfig, value: Value| config.key_schema_validation.raise(&value.to_string());
+    ConfigKey { name, kind: Kind::Bool, unit: Unit::None, default: "false", doc, set }
+}
+
+const fn for_values(name: &'static str) -> ConfigKey {
+    let set =
+        |config: &mut TopicConfig, value: Value| config.value_schema_validation.raise(&value.to_string());
+    ConfigKey { doc: "If true, the same as value.schema.validation=id.", set, ..for_keys(name) }
 }
 
 macro_rules! catalogue {
@@ -106,6 +128,9 @@ catalogue! {
     "index.interval.bytes" between(0, MAX_I32), Bytes, "4096",
         Int(number) => config { config.index_interval_bytes = number as u64 },
         "The number of log bytes between two entries of the offset index. A lower value makes lookups more exact and the index larger.";
+    "key.schema.validation" VALIDATION, None, "off",
+        Word(word) => config { config.key_schema_validation.raise(word) },
+        "Like value.schema.validation, for keys and the subject TOPIC-key.";
     "local.retention.bytes" at_least(-2), Bytes, "-2",
         Int(number) => config { config.local_retention_bytes = LocalLimit::of(number) },
         "With remote.storage.enable, the maximum size of a partition on a broker's disk. Only uploaded segments are deleted for it. -2 takes retention.bytes, and -1 sets no limit.";
@@ -172,6 +197,9 @@ catalogue! {
     "unclean.leader.election.enable" Kind::Bool, None, "false",
         Bool(flag) => config { config.unclean_leader_election_enable = flag },
         "Whether a replica that is not in sync may become the leader if no other replica can. This makes the partition available, but loses acknowledged records.";
+    "value.schema.validation" VALIDATION, None, "off",
+        Word(word) => config { config.value_schema_validation.raise(word) },
+        "Which values are accepted. \"id\": those that name a schema of the subject TOPIC-value. \"full\": those that also fit this schema. Null is always accepted.";
     "write.caching" Kind::Bool, None, "false",
         Bool(flag) => config { config.write_caching = flag },
         "Whether acks=all is answered before the records are fsynced. This is faster, but a power failure of all in-sync replicas at the same time loses records.";

@@ -9,7 +9,7 @@ mod units;
 mod value;
 mod without_effect;
 
-pub use catalogue::{CATALOGUE, ConfigKey};
+pub use catalogue::{CATALOGUE, ConfigKey, OTHER_NAMES};
 pub use error::ConfigError;
 pub(crate) use error::echo;
 pub(crate) use units::number_with_unit;
@@ -20,7 +20,7 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
-use crate::metadata::features::{KAFKA_VALUES_LEVEL, TIER_LEVEL};
+use crate::metadata::features::{KAFKA_VALUES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL};
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
 
@@ -84,6 +84,29 @@ impl CleanupPolicy {
     }
 }
 
+/// `key.schema.validation` or `value.schema.validation`: what a key or a value must be, unless it is null.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum SchemaValidation {
+    /// Any bytes.
+    #[default]
+    Off,
+    /// It names a schema of the topic's subject.
+    Id,
+    /// It also fits that schema.
+    Full,
+}
+
+impl SchemaValidation {
+    /// Raises the level to that of a setting. So the strictest of a setting's names counts.
+    fn raise(&mut self, word: &str) {
+        *self = (*self).max(match word {
+            "full" => SchemaValidation::Full,
+            "id" | "true" => SchemaValidation::Id,
+            _ => SchemaValidation::Off,
+        });
+    }
+}
+
 /// `local.retention.ms` or `local.retention.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LocalLimit {
@@ -133,6 +156,8 @@ pub struct TopicConfig {
     pub flush_ms: Option<i64>,
     /// `index.interval.bytes`. Default 4096.
     pub index_interval_bytes: u64,
+    /// `key.schema.validation`. Default `off`.
+    pub key_schema_validation: SchemaValidation,
     /// `local.retention.bytes`. Default: as `retention.bytes`.
     pub local_retention_bytes: LocalLimit,
     /// `local.retention.ms`. Default: as `retention.ms`.
@@ -177,6 +202,8 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// `unclean.leader.election.enable`. Default false.
     pub unclean_leader_election_enable: bool,
+    /// `value.schema.validation`. Default `off`.
+    pub value_schema_validation: SchemaValidation,
     /// `write.caching`. Default false: acks=all waits for fsync.
     pub write_caching: bool,
 }
@@ -197,6 +224,7 @@ impl Default for TopicConfig {
             flush_messages: None,
             flush_ms: None,
             index_interval_bytes: 4096,
+            key_schema_validation: SchemaValidation::Off,
             local_retention_bytes: LocalLimit::AsTotal,
             local_retention_ms: LocalLimit::AsTotal,
             max_compaction_lag_ms: None,
@@ -219,6 +247,7 @@ impl Default for TopicConfig {
             segment_jitter_ms: 0,
             segment_ms: 7 * DAY_MS,
             unclean_leader_election_enable: false,
+            value_schema_validation: SchemaValidation::Off,
             write_caching: false,
         }
     }
@@ -311,15 +340,18 @@ pub fn level_of(key: &str, value: &str) -> u16 {
 pub fn level_of_key(key: &str) -> u16 {
     match key {
         "remote.max.lag.ms" => TIER_LEVEL,
+        _ if key.ends_with(".validation") => VALIDATION_LEVEL,
         _ if key.starts_with("remote.") || key.starts_with("local.") => KAFKA_VALUES_LEVEL,
         _ if WITHOUT_EFFECT.iter().any(|one| one.name == key) => KAFKA_VALUES_LEVEL,
         _ => 1,
     }
 }
 
-/// The keys that describe a topic with these settings: the catalogue, and the keys without effect that are set.
+/// The keys that describe a topic with these settings: the catalogue, and the other keys that are set.
 pub fn described_keys(overrides: &Overrides) -> impl Iterator<Item = &'static ConfigKey> {
-    CATALOGUE.iter().chain(WITHOUT_EFFECT.iter().filter(|key| overrides.contains_key(key.name)))
+    CATALOGUE
+        .iter()
+        .chain(WITHOUT_EFFECT.iter().chain(OTHER_NAMES).filter(|key| overrides.contains_key(key.name)))
 }
 
 /// The description of one key, for people.

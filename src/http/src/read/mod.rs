@@ -10,6 +10,7 @@ use crate::body::in_background;
 use crate::credential::bearer;
 use crate::error::HttpError;
 use crate::query::Query;
+use crate::schemas;
 use crate::upstream::Upstream;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
@@ -17,11 +18,10 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use output::{Format, Output};
+use output::{Format, Matches, Output};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::batch::Header;
 use thalweg_filter::Filter;
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -70,6 +70,8 @@ struct Reading {
     messages: Option<Streaming<v1::TailResponse>>,
     output: Output,
     filter: Arc<Filter>,
+    /// Set if the records are decoded.
+    decoder: Option<Upstream>,
     records_left: u64,
     heartbeat: Option<Duration>,
 }
@@ -77,7 +79,8 @@ struct Reading {
 impl Reading {
     /// Starts to read. Returns the first text. An error that is known before any record belongs in the status.
     async fn begin(upstream: Upstream, options: Options) -> Result<(String, Reading), HttpError> {
-        let Options { request, format, filter, max_records, heartbeat, .. } = options;
+        let Options { request, format, filter, decodes, max_records, heartbeat, .. } = options;
+        let decoder = decodes.then(|| upstream.clone());
         let (topic, until_end) = (request.topic.clone(), request.until_end);
         let has_position = request.report_position;
         let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
@@ -92,8 +95,14 @@ impl Reading {
             messages.next().now_or_never()
         };
         let filter = Arc::new(filter);
-        let mut reading =
-            Reading { messages: Some(messages), output, filter, records_left: max_records, heartbeat };
+        let mut reading = Reading {
+            messages: Some(messages),
+            output,
+            filter,
+            decoder,
+            records_left: max_records,
+            heartbeat,
+        };
         if let Some(first) = first {
             text += &reading.text_of(first.transpose()?.map(Ok)).await;
         }
@@ -130,10 +139,10 @@ impl Reading {
             }
         };
         match matching {
-            Ok((message, next_offset)) if self.records_left > 0 => self.output.records(&message, next_offset),
-            Ok((message, next_offset)) => {
+            Ok(matches) if self.records_left > 0 => self.output.records(&matches),
+            Ok(matches) => {
                 self.messages = None;
-                self.output.records(&message, next_offset) + &self.output.end()
+                self.output.records(&matches) + &self.output.end()
             }
             Err(error) => {
                 self.messages = None;
@@ -142,32 +151,33 @@ impl Reading {
         }
     }
 
-    /// Leaves the records that the caller gets in a message. Also returns the offset behind those that were looked at.
-    async fn matching(
-        &mut self,
-        mut message: v1::TailResponse,
-    ) -> Result<(v1::TailResponse, i64), HttpError> {
-        let behind = |records: &[v1::Record]| records.last().map_or(0, |last| last.offset + 1);
-        let mut next_offset = behind(&message.records);
+    /// The records of a message that the caller gets.
+    async fn matching(&mut self, mut message: v1::TailResponse) -> Result<Matches, HttpError> {
+        let mut next_offset = message.records.last().map_or(0, |last| last.offset + 1);
+        let decoded = match self.decoder.clone() {
+            Some(upstream) => schemas::decode(upstream, &message.records).await?,
+            None => Vec::new(),
+        };
+        let decoded = decoded.into_iter().map(Some).chain(std::iter::repeat(None));
+        let mut records = Vec::from_iter(std::mem::take(&mut message.records).into_iter().zip(decoded));
         if !self.filter.is_empty() {
             let filter = Arc::clone(&self.filter);
-            message = in_background(move || {
-                message.records.retain(|record| {
-                    filter.matches(record.key.as_deref(), record.value.as_deref(), || headers(record))
+            records = in_background(move || {
+                records.retain(|(record, decoded)| {
+                    let json = decoded.as_ref().map(v1::DecodedRecord::json).unwrap_or_default();
+                    filter.matches_decoded((record.key.as_deref(), record.value.as_deref()), json, || {
+                        record.stored_headers()
+                    })
                 });
-                message
+                records
             })
             .await?;
         }
-        if message.records.len() as u64 >= self.records_left {
-            message.records.truncate(self.records_left as usize);
-            next_offset = behind(&message.records);
+        if records.len() as u64 >= self.records_left {
+            records.truncate(self.records_left as usize);
+            next_offset = records.last().map_or(0, |(last, _)| last.offset + 1);
         }
-        self.records_left -= message.records.len() as u64;
-        Ok((message, next_offset))
+        self.records_left -= records.len() as u64;
+        Ok(Matches { partition: message.partition, skipped: message.skipped, records, next_offset })
     }
-}
-
-fn headers(record: &v1::Record) -> impl Iterator<Item = Header<'_>> {
-    record.headers.iter().map(|header| Header { key: header.stored_key(), value: header.value.as_deref() })
 }

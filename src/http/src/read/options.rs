@@ -19,6 +19,8 @@ pub(crate) struct Options {
     pub(super) request: v1::TailRequest,
     pub(super) format: Format,
     pub(super) filter: Filter,
+    /// Whether keys and values that name a schema become JSON.
+    pub(super) decodes: bool,
     pub(super) max_records: u64,
     pub(super) heartbeat: Option<Duration>,
     /// The token in the URL. `EventSource` cannot send headers.
@@ -73,6 +75,7 @@ impl Options {
             },
             format: if has_events { Format::Events } else { Format::Lines },
             filter,
+            decodes: query.flag("decode")?.unwrap_or(false),
             max_records: query.with("max_records", "a whole number from 1 on", positive)?.unwrap_or(u64::MAX),
             heartbeat: heartbeat.map(|seconds| Duration::from_secs(seconds.into())),
             token: query.bytes("access_token")?,

@@ -1,10 +1,10 @@
 //! [`Output`]: records, heartbeats and failures as text.
 
-use super::{headers, position};
+use super::position;
 use crate::error::HttpError;
 use serde_json::json;
 use std::fmt::Write;
-use thalweg_json::fields_json;
+use thalweg_json::{decoded_line, fields_json};
 use thalweg_proto::v1;
 
 /// The id of the last event of a stream that has an end.
@@ -39,6 +39,16 @@ impl Format {
             Format::Events => format!("event: failure\ndata: {line}\n\n"),
         }
     }
+}
+
+/// The records of one partition that a caller gets.
+pub(super) struct Matches {
+    pub(super) partition: i32,
+    pub(super) skipped: Option<v1::SkippedRecords>,
+    /// Each with its JSON, if the caller asks for that.
+    pub(super) records: Vec<(v1::Record, Option<v1::DecodedRecord>)>,
+    /// The offset behind the records that were looked at.
+    pub(super) next_offset: i64,
 }
 
 /// Writes the text of one answer.
@@ -89,8 +99,8 @@ impl Output {
         }
     }
 
-    /// The records of a message. Its partition goes on at `next_offset`.
-    pub(super) fn records(&mut self, message: &v1::TailResponse, next_offset: i64) -> String {
+    /// The text of the records.
+    pub(super) fn records(&mut self, message: &Matches) -> String {
         let mut text = String::new();
         if let Some(v1::SkippedRecords { partition, first_offset, next_offset, .. }) = message.skipped {
             let line = json!({"skipped": {"partition": partition, "first_offset": first_offset, "next_offset": next_offset}});
@@ -99,11 +109,15 @@ impl Output {
                 Format::Events => writeln!(text, "event: skipped\ndata: {line}\n"),
             };
         }
-        for (record, number) in message.records.iter().zip(1..) {
+        for ((record, decoded), number) in message.records.iter().zip(1..) {
             let place = (message.partition, record.offset, record.timestamp_ms.unwrap_or(-1));
-            let pairs = headers(record).map(|header| (header.key, header.value));
+            let pairs = record.stored_headers().map(|header| (header.key, header.value));
             let mut line = fields_json(place, record.key.as_deref(), record.value.as_deref(), pairs);
             line["topic"] = json!(self.topic);
+            let line = match decoded {
+                Some(decoded) => decoded_line(line, decoded),
+                None => line.to_string(),
+            };
             let _ = match (self.format, &mut self.position) {
                 (Format::Events, Some(at))
                     if at.offsets.len() <= FEW_PARTITIONS || number == message.records.len() =>
@@ -116,7 +130,7 @@ impl Output {
             };
         }
         if let Some(at) = &mut self.position {
-            at.offsets.insert(message.partition, next_offset);
+            at.offsets.insert(message.partition, message.next_offset);
         }
         text
     }

@@ -113,6 +113,7 @@ pub(super) async fn set(call: &mut Call, setting: Setting, subject: &str) -> Res
         }
     }
     let request = v1::ConfigureSubjectRequest {
+        begin_empty: false,
         subject: subject.to_owned(),
         set: Some(set),
         unset: Vec::new(),

@@ -52,6 +52,7 @@ pub(super) async fn check(
         subject: subject.to_owned(),
         schema: Fields::parse(&call.body.bytes)?.schema()?,
         version,
+        imports: Vec::new(),
     };
     let problems = match call.service.check_schema(request).await.map_err(RegistryError::from) {
         Err(RegistryError { code: 42201, message }) if is_verbose => vec![message],

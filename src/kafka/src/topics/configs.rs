@@ -18,7 +18,7 @@ use kafka_wire_core::StrBytes;
 use std::collections::HashSet;
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::config::{
-    CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, Overrides, WITHOUT_EFFECT, level_of_key, normalize,
+    CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, OTHER_NAMES, Overrides, WITHOUT_EFFECT, level_of_key, normalize,
 };
 use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
 use thalweg_proto::{ApiError, v1};
@@ -98,10 +98,13 @@ async fn of_topic(call: &Call, topic: &str) -> Result<Overrides, ApiError> {
 
 /// All settings of a topic on which these are set.
 pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
-    let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT);
+    let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT).chain(OTHER_NAMES);
     // Kafka refuses these if a tool copies the defaults to it.
-    let is_unknown_to_kafka =
-        |name| matches!(name, "write.caching" | "remote.max.lag.ms") || OF_KAFKA_3.contains(&name);
+    let is_unknown_to_kafka = |name: &str| {
+        matches!(name, "write.caching" | "remote.max.lag.ms")
+            || name.ends_with(".validation")
+            || OF_KAFKA_3.contains(&name)
+    };
     let keys = keys.filter(|key| set.contains_key(key.name) || !is_unknown_to_kafka(key.name));
     Vec::from_iter(keys.map(|key| {
         let config_type = match key.kind {

@@ -20,4 +20,4 @@ pub use remote::UploadLag;
 pub(crate) use remote::{Remote, continues_store};
 pub(crate) use start::start_at_tier;
 pub use store::{RemoteStore, StoreCounts};
-pub use task::{Propose, TierContext, raise_start, run};
+pub use task::{BeforeUpload, Propose, TierContext, raise_start, run};

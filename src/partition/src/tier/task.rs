@@ -24,6 +24,10 @@ const FAILURES_TO_REPORT: u32 = 3;
 /// Proposes a change to the controllers, and waits until this broker's partitions have it.
 pub type Propose = Box<dyn Fn(TierChange) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
 
+/// Saves what a restore needs to read the records that exist now, apart from their topic's description.
+pub type BeforeUpload =
+    Box<dyn Fn(Arc<RemoteStore>) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync>;
+
 /// The parts of the broker that the tasks need.
 pub struct TierContext {
     /// The partition engine.
@@ -32,6 +36,8 @@ pub struct TierContext {
     pub own_epoch: watch::Receiver<Option<BrokerEpoch>>,
     /// Sends changes to the controllers.
     pub propose: Propose,
+    /// Must succeed before segments are uploaded.
+    pub before_upload: Option<BeforeUpload>,
 }
 
 impl TierContext {

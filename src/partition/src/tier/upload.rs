@@ -37,10 +37,20 @@ impl Leader<'_> {
         if next_upload(manifest.end()).is_none() {
             return Ok(false);
         }
+        let end = log.high_watermark();
+        if let Some((before_upload, store)) =
+            self.context.before_upload.as_ref().zip(self.context.engine.replicas.store())
+        {
+            before_upload(Arc::clone(store)).await?;
+        }
         let turn = store.turn_to_upload().await;
         let (mut next, mut bytes, mut failure) = (manifest.clone(), 0, None);
         for _ in 0..SEGMENTS_PER_COMMIT {
-            let Some(upload) = next_upload(next.end()).filter(|_| bytes < BYTES_PER_COMMIT) else { break };
+            let Some(upload) =
+                next_upload(next.end()).filter(|upload| bytes < BYTES_PER_COMMIT && upload.end <= end)
+            else {
+                break;
+            };
             let (range, epochs) = (next.end()..upload.end, log.epochs());
             let epochs = Vec::from_iter(epochs.between(range.start, range.end));
             let copied = async {

@@ -1,9 +1,14 @@
 //! Avro schemas.
 
 mod compare;
+mod data;
+mod from_json;
 mod print;
+mod to_json;
 
 pub(crate) use compare::compare;
+pub(crate) use data::Codec;
+pub(crate) use print::type_names;
 
 use crate::parsed::{Forms, Referenced};
 use crate::{invalid, json_text};

@@ -4,7 +4,7 @@ use crate::compare::Budget;
 use crate::json_text::sorted;
 use crate::{MAX_NAME_BYTES, MAX_NESTING, invalid, too_deep};
 use serde_json::{Map, Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use thalweg_proto::ApiError;
 
 /// In [`Style::Library`]: the namespace of types without one. The library would give them that of their parent.
@@ -30,6 +30,14 @@ pub(super) enum Style {
     Inlined,
     /// Inlined, with full names, and with only that which decides the compatibility. For `apache_avro`.
     Library,
+    /// The same with decimal numbers. For reading and writing data.
+    Data,
+}
+
+impl Style {
+    fn is_for_library(self) -> bool {
+        matches!(self, Style::Library | Style::Data)
+    }
 }
 
 /// The named types of the referenced schemas, each with the namespace around it.
@@ -61,6 +69,34 @@ impl<'a> Definitions<'a> {
 pub(super) fn print(schema: &Value, definitions: &Definitions<'_>, style: Style) -> Result<Value, ApiError> {
     let mut printer = Printer { definitions, style, defined: HashSet::new(), budget: Budget::default() };
     printer.schema(schema, Place { read_in: "", printed_in: "", depth: 0, is_inlined: false })
+}
+
+/// The full names of the types that a schema defines, and of those that it only uses.
+pub(crate) fn type_names(schema: &Value) -> (BTreeSet<String>, BTreeSet<String>) {
+    let (mut defined, mut used) = (BTreeSet::new(), BTreeSet::new());
+    let mut waiting = vec![(schema, String::new())];
+    while let Some((schema, mut namespace)) = waiting.pop() {
+        match schema.as_str().or(schema["type"].as_str()) {
+            Some(kind) if NAMED.contains(&kind) => {
+                let name = schema
+                    .as_object()
+                    .and_then(|object| name_of(object, &namespace).ok())
+                    .unwrap_or_default();
+                namespace = split(&name).0.to_owned();
+                defined.insert(name);
+            }
+            Some(name) if !PRIMITIVES.contains(&name) && !["array", "map"].contains(&name) => {
+                used.insert(full_name(name, &namespace));
+            }
+            _ => {}
+        }
+        let fields = schema["fields"].as_array().into_iter().flatten().map(|field| &field["type"]);
+        let parts = ["items", "values"].into_iter().filter_map(|key| schema.get(key));
+        let inner = schema.as_array().into_iter().flatten().chain(fields).chain(parts);
+        waiting.extend(inner.map(|inner| (inner, namespace.clone())));
+    }
+    let used = &used - &defined;
+    (defined, used)
 }
 
 /// Where a type stands.
@@ -122,7 +158,8 @@ impl Printer<'_> {
             )));
         };
         let definitions = self.definitions;
-        match definitions.0.get(&name).filter(|_| matches!(self.style, Style::Inlined | Style::Library)) {
+        match definitions.0.get(&name).filter(|_| self.style == Style::Inlined || self.style.is_for_library())
+        {
             Some((object, read_in)) => self.named(object, Place { read_in, is_inlined: true, ..place }),
             None => self.name(&name, place.printed_in),
         }
@@ -132,8 +169,8 @@ impl Printer<'_> {
     fn name(&mut self, name: &str, printed_in: &str) -> Result<Value, ApiError> {
         self.budget.spend(name.len()).map_err(|_| invalid("the schema uses too many long names"))?;
         Ok(match split(name) {
-            ("", short) if self.style == Style::Library => json!(format!("{NO_NAMESPACE}.{short}")),
-            (namespace, short) if namespace == printed_in && self.style != Style::Library => json!(short),
+            ("", short) if self.style.is_for_library() => json!(format!("{NO_NAMESPACE}.{short}")),
+            (namespace, short) if namespace == printed_in && !self.style.is_for_library() => json!(short),
             _ => json!(name),
         })
     }
@@ -146,7 +183,7 @@ impl Printer<'_> {
             let twice = || invalid(format!("the type {name} is defined twice"));
             return if around.is_inlined { self.name(&name, around.printed_in) } else { Err(twice()) };
         }
-        let is_library = self.style == Style::Library;
+        let is_library = self.style.is_for_library();
         let mut out = Object::new();
         out.insert("type".to_owned(), json!(if is_library && kind == "error" { "record" } else { kind }));
         out.insert("name".to_owned(), self.name(&name, namespace)?);
@@ -195,7 +232,7 @@ impl Printer<'_> {
         out.insert("name".to_owned(), json!(name));
         out.insert("type".to_owned(), kind.map_err(|error| within_field(error, name))?);
         self.add_doc(&mut out, field);
-        let key = if self.style == Style::Library { DEFAULT } else { "default" };
+        let key = if self.style.is_for_library() { DEFAULT } else { "default" };
         out.extend(field.get("default").map(|default| (key.to_owned(), self.attribute(default))));
         match field
             .get("order")
@@ -219,13 +256,18 @@ impl Printer<'_> {
     }
 
     fn add_doc(&self, out: &mut Object, object: &Object) {
-        let doc = object.get("doc").filter(|doc| doc.is_string() && self.style != Style::Library);
+        let doc = object.get("doc").filter(|doc| doc.is_string() && !self.style.is_for_library());
         out.extend(doc.map(|doc| ("doc".to_owned(), doc.clone())));
     }
 
     /// Adds the keys of an object other than `known`.
     fn add_attributes(&self, out: &mut Object, object: &Object, known: &[&str]) {
-        let is_wanted = |key: &&String| self.style != Style::Library && !known.contains(&key.as_str());
+        let is_decimal = || object.get("logicalType").is_some_and(|kind| kind == "decimal");
+        let is_wanted = |key: &&String| match self.style {
+            Style::Library => false,
+            Style::Data => ["logicalType", "precision", "scale"].contains(&key.as_str()) && is_decimal(),
+            _ => !known.contains(&key.as_str()),
+        };
         let mut keys = Vec::from_iter(object.keys().filter(is_wanted));
         if self.style != Style::Exact {
             keys.sort_unstable();

@@ -40,11 +40,25 @@ const EVALUATING: [&str; 13] = [
     "else",
 ];
 
-pub(super) fn build<'a>(root: &'a Value, others: &'a [(&'a str, Value)]) -> Result<Types, ApiError> {
+/// Where the nodes come from.
+#[derive(Default)]
+pub(super) struct Sources<'a> {
+    /// The node of each schema that is an object.
+    pub(super) ids: HashMap<*const Value, Id>,
+    /// The schema of each of these nodes.
+    pub(super) schemas: HashMap<Id, &'a Object>,
+    /// For each schema with a reference: its target, and whether its other keywords count.
+    pub(super) references: HashMap<*const Object, (Id, bool)>,
+}
+
+pub(super) fn build<'a>(
+    root: &'a Value,
+    others: &'a [(&'a str, Value)],
+) -> Result<(Types, Sources<'a>), ApiError> {
     let nodes = vec![Node::Plain(Box::default()), Node::Either(Vec::new())];
     let mut builder = Builder {
         nodes,
-        ids: HashMap::new(),
+        sources: Sources::default(),
         waiting: Vec::new(),
         names: HashMap::new(),
         anchors: HashMap::new(),
@@ -60,7 +74,7 @@ pub(super) fn build<'a>(root: &'a Value, others: &'a [(&'a str, Value)]) -> Resu
     }
     let mut heights = vec![None; builder.nodes.len()];
     (0..builder.nodes.len()).try_for_each(|id| height(&builder.nodes, id, &mut heights, 0).map(drop))?;
-    Ok(Types { nodes: builder.nodes, root })
+    Ok((Types { nodes: builder.nodes, root }, builder.sources))
 }
 
 /// The number of conditions within each other that apply to the same value. Refuses a cycle, which no value can end.
@@ -90,7 +104,7 @@ fn height(nodes: &[Node], id: Id, heights: &mut [Option<usize>], above: usize) -
 
 struct Builder<'a> {
     nodes: Vec<Node>,
-    ids: HashMap<*const Value, Id>,
+    sources: Sources<'a>,
     /// The schemas whose nodes are not built yet, each with its document.
     waiting: Vec<(Id, &'a Object, &'a Value)>,
     /// The documents by name and by `$id`, and by the last segment of these.
@@ -125,15 +139,16 @@ impl<'a> Builder<'a> {
 
     /// The node of a schema. It is built later.
     fn id(&mut self, schema: &'a Value, document: &'a Value) -> Result<Id, ApiError> {
-        match (schema, self.ids.get(&std::ptr::from_ref(schema))) {
+        match (schema, self.sources.ids.get(&std::ptr::from_ref(schema))) {
             (_, Some(id)) => Ok(*id),
-            _ if self.ids.len() >= MAX_NODES => {
+            _ if self.sources.ids.len() >= MAX_NODES => {
                 Err(invalid(format!("the schema has more than {MAX_NODES} schemas in it")))
             }
             (Value::Bool(allows), _) => Ok(if *allows { ANY } else { NEVER }),
             (Value::Object(object), _) => {
                 let id = self.add(Node::All(Vec::new()));
-                self.ids.insert(schema, id);
+                self.sources.ids.insert(schema, id);
+                self.sources.schemas.insert(id, object);
                 self.waiting.push((id, object, document));
                 Ok(id)
             }
@@ -202,8 +217,11 @@ impl<'a> Builder<'a> {
         self.by_name(schema, "definitions", document)?;
         self.by_name(schema, "$defs", document)?;
         // Up to draft 7, the keywords beside a reference have no effect.
-        if !parts.is_empty() && !document["$schema"].as_str().is_some_and(|draft| draft.contains("/draft/20"))
-        {
+        let do_others_count = document["$schema"].as_str().is_some_and(|draft| draft.contains("/draft/20"));
+        self.sources
+            .references
+            .extend(parts.first().map(|target| (std::ptr::from_ref(schema), (*target, do_others_count))));
+        if !parts.is_empty() && !do_others_count {
             return Ok(Node::All(parts));
         }
         let mut nodes = Vec::new();
@@ -279,7 +297,11 @@ impl<'a> Builder<'a> {
                     Some(others) => plain
                         .dependent_required
                         .extend(others.into_iter().map(|other| (name.clone(), other.to_owned()))),
-                    None => _ = plain.dependent_schemas.insert(name.clone(), self.id(needs, document)?),
+                    None => {
+                        let (id, other) = (self.id(needs, document)?, plain.dependent_schemas.get(name));
+                        let both = other.map_or(id, |other| self.add(Node::All(vec![*other, id])));
+                        plain.dependent_schemas.insert(name.clone(), both);
+                    }
                 }
             }
         }

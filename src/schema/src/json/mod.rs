@@ -2,8 +2,10 @@
 
 mod build;
 mod compare;
+mod data;
 
 pub(crate) use compare::compare;
+pub(crate) use data::Codec;
 
 use crate::json_text;
 use crate::parsed::{Forms, Referenced};
@@ -97,11 +99,23 @@ struct Plain {
     dependent_schemas: BTreeMap<String, Id>,
 }
 
+/// The addresses of the other documents that a schema uses.
+pub(crate) fn imports(schema: &Value) -> BTreeSet<String> {
+    let (mut found, mut waiting) = (BTreeSet::new(), vec![schema]);
+    while let Some(value) = waiting.pop() {
+        let address = value["$ref"].as_str().and_then(|reference| reference.split('#').next());
+        found.extend(address.filter(|address| !address.is_empty()).map(str::to_owned));
+        waiting.extend(value.as_object().into_iter().flat_map(|all| all.values()));
+        waiting.extend(value.as_array().into_iter().flatten());
+    }
+    found
+}
+
 pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Types, Forms), ApiError> {
     let (schema, exact) = json_text::parse(text)?;
     let others = referenced.iter().map(|one| Ok((one.name, json_text::parse(one.text)?.0)));
     let others = others.collect::<Result<Vec<(&str, Value)>, ApiError>>()?;
-    let types = build::build(&schema, &others)?;
+    let types = build::build(&schema, &others)?.0;
     let normal = json_text::sorted(schema).to_string();
     Ok((types, Forms { stored: exact.clone(), exact, normal, inlined: None, is_generated: false }))
 }

@@ -1,11 +1,13 @@
 //! Protobuf schemas. Clients send either the text of a file, or its `FileDescriptorProto` in base64.
 
 mod compare;
+mod data;
 mod known_files;
 mod limits;
 mod print;
 
 pub(crate) use compare::compare;
+pub(crate) use data::Codec;
 
 use crate::invalid;
 use crate::parsed::{Forms, Referenced};
@@ -14,9 +16,11 @@ use base64::engine::general_purpose::STANDARD;
 use print::{Style, print};
 use prost::Message;
 use prost_reflect::FileDescriptor;
+use prost_types::FileDescriptorProto;
+use prost_types::field_descriptor_proto::Label;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use thalweg_proto::ApiError;
 
 /// The name of the file that is being parsed, as in Confluent's registry.
@@ -32,6 +36,36 @@ pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(FileDe
     }
     let (exact, normal) = (print(&file, Style::Exact)?, print(&file, Style::Normal)?);
     Ok((file, Forms { stored, exact, normal, inlined: None, is_generated }))
+}
+
+/// The paths of the files that a file imports, apart from those that need no reference.
+pub(crate) fn imports(text: &str) -> Vec<String> {
+    let file = limits::from_text(OWN_NAME, text).ok();
+    let paths = file.iter().flat_map(|file| &file.file_descriptor_proto().dependency);
+    paths.filter(|path| Files(HashMap::new()).open_file(path).is_err()).cloned().collect()
+}
+
+/// The descriptor in base64 of the file with maps in the place of their entries, if it has such entries. Karapace stores the
+/// maps of generated code so.
+pub(crate) fn with_maps(file: &FileDescriptor) -> Option<String> {
+    let (original, mut changed) = (file.file_descriptor_proto(), file.file_descriptor_proto().clone());
+    let mut waiting = Vec::from_iter(&mut changed.message_type);
+    while let Some(message) = waiting.pop() {
+        let lists = message.field.iter().filter(|field| field.label() == Label::Repeated);
+        let listed: HashSet<_> = lists.filter_map(|field| field.type_name().rsplit('.').next()).collect();
+        for entry in &mut message.nested_type {
+            let fields = entry.field.iter().map(|field| (field.name(), field.number()));
+            if entry.name().ends_with("Entry")
+                && fields.eq([("key", 1), ("value", 2)])
+                && listed.contains(entry.name())
+            {
+                entry.options.get_or_insert_default().map_entry = Some(true);
+            }
+        }
+        waiting.extend(&mut message.nested_type);
+    }
+    (changed != *original)
+        .then(|| STANDARD.encode(FileDescriptorProto { source_code_info: None, ..changed }.encode_to_vec()))
 }
 
 /// The file's descriptor in base64, with its custom options and without its comments.

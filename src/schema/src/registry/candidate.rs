@@ -79,6 +79,7 @@ impl Candidate {
             guid: [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-"),
             fingerprint: self.fingerprint.clone(),
             normal_fingerprint: self.normal_fingerprint.clone(),
+            is_imported: false,
         }
     }
 }
@@ -154,6 +155,16 @@ impl Registry {
 
     /// Parses a schema with all that it uses.
     pub(super) fn parse(&self, schema: &v1::Schema, budget: &mut Budget) -> Result<Parsed, ApiError> {
+        let (used, bytes) = self.used_by(schema)?;
+        budget.spend(bytes / 2)?;
+        Parsed::new(schema.format(), &schema.text, &used)
+    }
+
+    /// The schemas that one uses, also through others, and the bytes of all texts.
+    pub(crate) fn used_by<'a>(
+        &'a self,
+        schema: &'a v1::Schema,
+    ) -> Result<(Vec<Referenced<'a>>, usize), ApiError> {
         let (mut used, mut seen, mut bytes) = (Vec::new(), HashSet::new(), schema.text.len());
         let mut level = Vec::from_iter(&schema.references);
         for _ in 0..MAX_REFERENCE_DEPTH {
@@ -186,8 +197,7 @@ impl Registry {
         if !level.is_empty() {
             return Err(invalid(format!("references have at most {MAX_REFERENCE_DEPTH} levels")));
         }
-        budget.spend(bytes / 2)?;
-        Parsed::new(schema.format(), &schema.text, &used)
+        Ok((used, bytes))
     }
 
     /// The latest version of a subject with this schema. One with the same text comes before one with the same normal form.

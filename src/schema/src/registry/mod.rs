@@ -1,5 +1,6 @@
 //! [`Registry`]: all schemas, versions and settings.
 
+mod backup;
 mod candidate;
 mod delete;
 mod read;
@@ -145,7 +146,7 @@ impl Registry {
         self.referrers.range((key.clone(), 0)..=(key.clone(), i32::MAX)).map(|(_, id)| *id)
     }
 
-    fn ids_of_guid(&self, guid: &str) -> impl Iterator<Item = i32> + use<'_> {
+    pub(crate) fn ids_of_guid(&self, guid: &str) -> impl Iterator<Item = i32> + use<'_> {
         self.by_guid.range((guid.to_owned(), 0)..=(guid.to_owned(), i32::MAX)).map(|(_, id)| *id)
     }
 
@@ -153,12 +154,24 @@ impl Registry {
         self.versions.get(key).is_some_and(|version| !version.is_deleted)
     }
 
-    fn stored(&self, id: i32) -> Result<&StoredSchema, ApiError> {
+    /// Whether a subject has this schema in a version that is not deleted.
+    pub(crate) fn has_version(&self, subject: &str, id: i32) -> bool {
+        let subject = Arc::<str>::from(subject);
+        let mut keys = self.by_id.range((id, (Arc::clone(&subject), 0))..=(id, (subject, i32::MAX)));
+        keys.any(|(_, key)| self.is_live(key))
+    }
+
+    /// Whether a schema exists, and the caller may read it.
+    pub(crate) fn may_read_schema(&self, id: i32, rights: &dyn Rights) -> bool {
+        self.may_read(self.versions_with(id), rights)
+    }
+
+    pub(crate) fn stored(&self, id: i32) -> Result<&Arc<StoredSchema>, ApiError> {
         let unknown = || {
             ApiError::new(ErrorCode::UnknownSchema, format!("there is no schema with id {id}"))
                 .with_field("id")
         };
-        self.schemas.get(&id).map(Arc::as_ref).ok_or_else(unknown)
+        self.schemas.get(&id).ok_or_else(unknown)
     }
 
     /// Whether the caller may read one of these versions: by its subject, or because a schema that it may read uses it.

@@ -50,7 +50,7 @@ impl Registry {
         request: &v1::GetSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<v1::GetSchemaResponse, ApiError> {
-        let is_readable = |id: &i32| self.may_read(self.versions_with(*id), rights);
+        let is_readable = |id: &i32| self.may_read_schema(*id, rights);
         let (found, name) = match request.guid.to_ascii_lowercase() {
             guid if guid.is_empty() => (Some(request.id).filter(is_readable), format!("id {}", request.id)),
             guid => {

@@ -7,14 +7,18 @@ use super::{
 };
 use crate::compare::{Budget, MAX_PROBLEMS};
 use crate::invalid;
+use std::collections::HashMap;
 use thalweg_core::ErrorCode;
 use thalweg_core::access::Operation;
+use thalweg_core::planted::{Bug, planted};
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
 use thalweg_proto::v1::{Compatibility, SubjectMode};
 use thalweg_proto::{ApiError, v1};
 
 /// The most versions of one subject.
 const MAX_VERSIONS: usize = 10_000;
+/// The most imports of one check.
+const MAX_IMPORTS: usize = 100;
 
 impl Registry {
     /// Serves `RegisterSchema`. The caller has checked the right for an import.
@@ -34,19 +38,20 @@ impl Registry {
         let settings = self.effective_settings(subject);
         let mut candidate = self.candidate(request.schema.as_ref(), rights)?;
         if let Some(id) = request.id.filter(|_| settings.mode() == SubjectMode::Import) {
-            return self.import(request, id, &candidate);
+            return self.import(request, id, &candidate, rights);
         }
         let normalizes = request.normalize || settings.normalize();
         if normalizes {
             candidate.normalize();
         }
-        // Generated code has lost the order of its source, or has written out the references.
+        // Generated code has lost the order of its source, or has written out the references. Another registry may
+        // have sorted what it was sent.
         let is_inlined = |stored: &StoredSchema| {
             candidate.schema.references.is_empty()
                 && stored.schema.as_ref().is_some_and(|other| !other.references.is_empty())
         };
         let found = self.find(subject, &candidate, false, |stored| {
-            normalizes || candidate.parsed.forms.is_generated || is_inlined(stored)
+            normalizes || candidate.parsed.forms.is_generated || is_inlined(stored) || stored.is_imported
         });
         let is_meant = |(key, version): &(&VersionKey, &StoredSchemaVersion)| {
             request.id.is_none_or(|id| id == version.id)
@@ -122,9 +127,11 @@ impl Registry {
         let known = same_text
             .map(|(_, id)| *id)
             .find(|id| self.schemas.get(id).is_some_and(|other| is_same(other, &stored)));
-        let id = known
-            .or(self.highest_id.checked_add(1))
-            .ok_or_else(|| forbidden("all ids are used".to_owned()))?;
+        let highest = match planted(Bug::SchemaIdReturns) {
+            true => self.schemas.get_max().map_or(0, |(id, _)| *id),
+            false => self.highest_id,
+        };
+        let id = known.or(highest.checked_add(1)).ok_or_else(|| forbidden("all ids are used".to_owned()))?;
         self.write((subject.into(), number), id, stored)
     }
 
@@ -134,11 +141,17 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         id: i32,
         candidate: &Candidate,
+        rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let subject = request.subject.as_str();
         let is_descriptor = candidate.parsed.forms.is_generated;
         let mut stored =
             candidate.to_stored(if is_descriptor { candidate.parsed.text() } else { &candidate.schema.text });
+        stored.is_imported = true;
+        let sent = candidate.parsed.as_sent().map(|text| v1::Schema { text, ..candidate.schema.clone() });
+        if let Some(sent) = sent.and_then(|sent| self.candidate(Some(&sent), rights).ok()) {
+            stored.normal_fingerprint = sent.normal_fingerprint;
+        }
         if !request.guid.is_empty() {
             let parts = Vec::from_iter(
                 request
@@ -212,7 +225,8 @@ impl Registry {
         }
         records.push(Key::Version(key.clone()).set(&version));
         self.check_room(&records)?;
-        let StoredSchema { schema, guid, .. } = self.stored(id).map_or(new, Clone::clone);
+        let StoredSchema { schema, guid, .. } =
+            self.stored(id).map_or(new, |stored| StoredSchema::clone(stored));
         let version = v1::SchemaVersion {
             subject: key.0.to_string(),
             version: key.1,
@@ -234,6 +248,9 @@ impl Registry {
         check_subject(subject)?;
         check_version(request.version)?;
         self.check_read(subject, None, rights)?;
+        if !request.imports.is_empty() {
+            return self.check_with_imports(request, rights);
+        }
         let level = self.effective_settings(subject).compatibility();
         let versions = match request.version.map(|number| (number, self.version(subject, number, false))) {
             None => self.compared_versions(subject, level),
@@ -242,6 +259,45 @@ impl Registry {
         };
         let candidate = self.candidate(request.schema.as_ref(), rights)?;
         Ok(v1::CheckSchemaResponse { problems: self.problems(&candidate, versions, level)? })
+    }
+
+    /// Registers the imports of a check in a copy of this state, and checks the schema there.
+    fn check_with_imports(
+        &self,
+        request: &v1::CheckSchemaRequest,
+        rights: &dyn Rights,
+    ) -> Result<v1::CheckSchemaResponse, ApiError> {
+        if request.imports.len() > MAX_IMPORTS {
+            return Err(ApiError::invalid("imports", format!("a check has at most {MAX_IMPORTS} imports")));
+        }
+        let (mut copy, mut numbers) = (self.clone(), HashMap::new());
+        let with_numbers = |schema: &Option<v1::Schema>, numbers: &HashMap<&str, i32>| {
+            let mut schema = schema.clone()?;
+            for reference in schema.references.iter_mut().filter(|one| one.version == LATEST) {
+                reference.version = numbers.get(reference.subject.as_str()).copied().unwrap_or(LATEST);
+            }
+            Some(schema)
+        };
+        for v1::SchemaImport { subject, schema } in &request.imports {
+            let (name, schema) = (subject.as_str(), with_numbers(schema, &numbers));
+            let import = v1::RegisterSchemaRequest { subject: subject.clone(), schema, ..Default::default() };
+            let Change { records, answer } = match copy.register(&import, &AsReader(rights)) {
+                Err(error) if error.code == ErrorCode::IncompatibleSchema => {
+                    return Ok(v1::CheckSchemaResponse { problems: vec![error.message] });
+                }
+                Err(error) => {
+                    return Err(ApiError { message: format!("import {name:?}: {}", error.message), ..error });
+                }
+                Ok(change) => change,
+            };
+            records.iter().try_for_each(|record| copy.apply(record))?;
+            numbers.insert(name, answer.version.unwrap_or_default().version);
+        }
+        let (subject, schema) = (request.subject.clone(), with_numbers(&request.schema, &numbers));
+        copy.check(
+            &v1::CheckSchemaRequest { subject, schema, version: request.version, imports: Vec::new() },
+            rights,
+        )
     }
 
     /// The numbers and ids of the versions with which a new one is compared, the latest first.
@@ -288,8 +344,21 @@ impl Registry {
     }
 }
 
+/// The rights for changes that are not written: to read a subject is enough.
+struct AsReader<'a>(&'a dyn Rights);
+
+impl Rights for AsReader<'_> {
+    fn may_read(&self, subject: &str) -> bool {
+        self.0.may_read(subject)
+    }
+
+    fn check(&self, _: Operation, subject: &str) -> Result<(), ApiError> {
+        if self.may_read(subject) { Ok(()) } else { self.0.check(Operation::Read, subject) }
+    }
+}
+
 /// Whether two schemas may share an id.
-fn is_same(one: &StoredSchema, other: &StoredSchema) -> bool {
+pub(super) fn is_same(one: &StoredSchema, other: &StoredSchema) -> bool {
     let [own, others] =
         [one, other].map(|stored| stored.schema.as_ref().map(|schema| (&schema.metadata, &schema.rule_set)));
     one.fingerprint == other.fingerprint && own == others

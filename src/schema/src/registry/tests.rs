@@ -397,3 +397,54 @@ fn the_stored_format_stays() {
         .map(|record| format!("{} {}\n", hex(&record.key), hex(record.value.as_ref().unwrap())));
     assert_eq!(String::from_iter(lines), include_str!("stored-records.txt"));
 }
+
+#[test]
+fn a_copy_is_restored_unless_an_id_or_a_version_means_another_schema() {
+    let plain = |text: &str| v1::Schema { text: format!("\"{text}\""), ..Default::default() };
+    let mut old = Logged::default();
+    for (subject, text) in [("a", "int"), ("a", "long"), ("gone", "string")] {
+        old.register(subject, plain(text)).unwrap();
+    }
+    old.delete("a", Some(1), false).unwrap();
+    old.delete("gone", None, false).and_then(|_| old.delete("gone", None, true)).unwrap();
+    old.configure("a", Compatibility::None, SubjectMode::Unspecified).unwrap();
+
+    let mut new = Logged::default();
+    new.register("own", plain("int")).unwrap();
+    new.now.restore(&old.now).unwrap().iter().for_each(|record| new.now.apply(record).unwrap());
+    assert_eq!(new.now.restore(&old.now).unwrap(), []);
+    assert_eq!(new.register("a", plain("bytes")), Ok((3, 4)));
+    for (subject, text) in [("other", "bytes"), ("a", "long")] {
+        let mut taken = Logged::default();
+        taken.register("first", plain(if subject == "a" { "int" } else { text })).unwrap();
+        taken.register(subject, plain(text)).unwrap();
+        assert_eq!(taken.now.restore(&old.now).map_err(|error| error.code), Err(E::PolicyViolation));
+    }
+}
+
+/// Karapace sorts the keys of JSON, and stores the maps of generated code as lists of entries.
+#[test]
+fn a_client_finds_the_schema_that_it_had_registered_before_an_import() {
+    let of = |format: SchemaFormat, text: &str| v1::Schema {
+        format: format.into(),
+        text: text.into(),
+        ..Default::default()
+    };
+    let with_entries = r#"syntax = "proto3"; message A { repeated .A.MEntry m = 1; message MEntry { string key = 1; int32 value = 2; } }"#;
+    for (format, stored, sent) in [
+        (SchemaFormat::Json, r#"{"title":"A","type":"object"}"#, r#"{"type":"object","title":"A"}"#),
+        (
+            SchemaFormat::Protobuf,
+            with_entries,
+            r#"syntax = "proto3"; message A { map<string, int32> m = 1; }"#,
+        ),
+    ] {
+        let mut registry = Logged::default();
+        registry.configure("", Compatibility::Unspecified, SubjectMode::Import).unwrap();
+        registry
+            .send(v1::RegisterSchemaRequest { id: Some(10), ..request("s", of(format, stored)) }, ALL)
+            .unwrap();
+        registry.configure("", Compatibility::Unspecified, SubjectMode::Readwrite).unwrap();
+        assert_eq!([sent, stored].map(|text| registry.register("s", of(format, text))), [Ok((1, 10)); 2]);
+    }
+}

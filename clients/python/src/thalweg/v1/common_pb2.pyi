@@ -78,6 +78,7 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_INVALID_SCHEMA: _ClassVar[ErrorCode]
     ERROR_CODE_INCOMPATIBLE_SCHEMA: _ClassVar[ErrorCode]
     ERROR_CODE_SCHEMA_IN_USE: _ClassVar[ErrorCode]
+    ERROR_CODE_INVALID_RECORD: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -175,6 +176,7 @@ ERROR_CODE_UNKNOWN_SCHEMA: ErrorCode
 ERROR_CODE_INVALID_SCHEMA: ErrorCode
 ERROR_CODE_INCOMPATIBLE_SCHEMA: ErrorCode
 ERROR_CODE_SCHEMA_IN_USE: ErrorCode
+ERROR_CODE_INVALID_RECORD: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression
@@ -192,7 +194,7 @@ ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
 
 class Error(_message.Message):
-    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator")
+    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
@@ -200,6 +202,7 @@ class Error(_message.Message):
     NOT_LEADER_FIELD_NUMBER: _ClassVar[int]
     OFFSET_RANGE_FIELD_NUMBER: _ClassVar[int]
     COORDINATOR_FIELD_NUMBER: _ClassVar[int]
+    RECORD_INDEX_FIELD_NUMBER: _ClassVar[int]
     code: ErrorCode
     message: str
     field: str
@@ -207,7 +210,8 @@ class Error(_message.Message):
     not_leader: NotLeader
     offset_range: OffsetRange
     coordinator: GroupCoordinator
-    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ...) -> None: ...
+    record_index: int
+    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ...) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("leader_id", "endpoint", "leader_epoch")

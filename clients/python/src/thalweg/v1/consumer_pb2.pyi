@@ -1,4 +1,5 @@
 from thalweg.v1 import common_pb2 as _common_pb2
+from thalweg.v1 import schema_pb2 as _schema_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -335,7 +336,7 @@ class ListOffsetsResult(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., log_start_offset: _Optional[int] = ..., log_bytes: _Optional[int] = ...) -> None: ...
 
 class SearchRequest(_message.Message):
-    __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms")
+    __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms", "decode")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
@@ -346,6 +347,7 @@ class SearchRequest(_message.Message):
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEARCHED_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    DECODE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: bytes
     ranges: _containers.RepeatedCompositeFieldContainer[SearchRange]
@@ -356,7 +358,8 @@ class SearchRequest(_message.Message):
     max_bytes: int
     max_searched_bytes: int
     max_time_ms: int
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ...) -> None: ...
+    decode: bool
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ..., decode: bool = ...) -> None: ...
 
 class SearchRange(_message.Message):
     __slots__ = ("partition", "first_offset", "end_offset")
@@ -393,9 +396,11 @@ class SearchResult(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., rest: _Optional[_Union[SearchRange, _Mapping]] = ..., end_offset: _Optional[int] = ..., reached_timestamp_ms: _Optional[int] = ..., deleted_offsets: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class FoundRecord(_message.Message):
-    __slots__ = ("record", "outcome")
+    __slots__ = ("record", "outcome", "decoded")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    DECODED_FIELD_NUMBER: _ClassVar[int]
     record: _common_pb2.Record
     outcome: RecordOutcome
-    def __init__(self, record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ..., outcome: _Optional[_Union[RecordOutcome, str]] = ...) -> None: ...
+    decoded: _schema_pb2.DecodedRecord
+    def __init__(self, record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ..., outcome: _Optional[_Union[RecordOutcome, str]] = ..., decoded: _Optional[_Union[_schema_pb2.DecodedRecord, _Mapping]] = ...) -> None: ...

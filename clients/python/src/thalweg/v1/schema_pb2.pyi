@@ -1,3 +1,4 @@
+from thalweg.v1 import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -142,14 +143,24 @@ class FindSchemaResponse(_message.Message):
     def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ...) -> None: ...
 
 class CheckSchemaRequest(_message.Message):
-    __slots__ = ("subject", "schema", "version")
+    __slots__ = ("subject", "schema", "version", "imports")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    IMPORTS_FIELD_NUMBER: _ClassVar[int]
     subject: str
     schema: Schema
     version: int
-    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., version: _Optional[int] = ...) -> None: ...
+    imports: _containers.RepeatedCompositeFieldContainer[SchemaImport]
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., version: _Optional[int] = ..., imports: _Optional[_Iterable[_Union[SchemaImport, _Mapping]]] = ...) -> None: ...
+
+class SchemaImport(_message.Message):
+    __slots__ = ("subject", "schema")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    schema: Schema
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ...) -> None: ...
 
 class CheckSchemaResponse(_message.Message):
     __slots__ = ("problems",)
@@ -258,16 +269,18 @@ class DescribeSubjectResponse(_message.Message):
     def __init__(self, own: _Optional[_Union[SubjectSettings, _Mapping]] = ..., effective: _Optional[_Union[SubjectSettings, _Mapping]] = ...) -> None: ...
 
 class ConfigureSubjectRequest(_message.Message):
-    __slots__ = ("subject", "set", "unset", "force")
+    __slots__ = ("subject", "set", "unset", "force", "begin_empty")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     SET_FIELD_NUMBER: _ClassVar[int]
     UNSET_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    BEGIN_EMPTY_FIELD_NUMBER: _ClassVar[int]
     subject: str
     set: SubjectSettings
     unset: _containers.RepeatedScalarFieldContainer[str]
     force: bool
-    def __init__(self, subject: _Optional[str] = ..., set: _Optional[_Union[SubjectSettings, _Mapping]] = ..., unset: _Optional[_Iterable[str]] = ..., force: bool = ...) -> None: ...
+    begin_empty: bool
+    def __init__(self, subject: _Optional[str] = ..., set: _Optional[_Union[SubjectSettings, _Mapping]] = ..., unset: _Optional[_Iterable[str]] = ..., force: bool = ..., begin_empty: bool = ...) -> None: ...
 
 class ConfigureSubjectResponse(_message.Message):
     __slots__ = ("before", "after")
@@ -276,3 +289,57 @@ class ConfigureSubjectResponse(_message.Message):
     before: DescribeSubjectResponse
     after: DescribeSubjectResponse
     def __init__(self, before: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ..., after: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ...) -> None: ...
+
+class DecodeRecordsRequest(_message.Message):
+    __slots__ = ("records",)
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
+    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ...) -> None: ...
+
+class DecodeRecordsResponse(_message.Message):
+    __slots__ = ("records",)
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[DecodedRecord]
+    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ...) -> None: ...
+
+class DecodedRecord(_message.Message):
+    __slots__ = ("key", "value")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: DecodedData
+    value: DecodedData
+    def __init__(self, key: _Optional[_Union[DecodedData, _Mapping]] = ..., value: _Optional[_Union[DecodedData, _Mapping]] = ...) -> None: ...
+
+class DecodedData(_message.Message):
+    __slots__ = ("json", "problem", "schema_id", "format")
+    JSON_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    json: str
+    problem: str
+    schema_id: int
+    format: SchemaFormat
+    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ...) -> None: ...
+
+class EncodeValuesRequest(_message.Message):
+    __slots__ = ("subject", "version", "message", "json")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    JSON_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    version: int
+    message: str
+    json: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class EncodeValuesResponse(_message.Message):
+    __slots__ = ("values", "id", "version")
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    id: int
+    version: int
+    def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...

@@ -84,6 +84,16 @@ class SchemaServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectResponse.FromString,
                 _registered_method=True)
+        self.DecodeRecords = channel.unary_unary(
+                '/thalweg.v1.SchemaService/DecodeRecords',
+                request_serializer=thalweg_dot_v1_dot_schema__pb2.DecodeRecordsRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_schema__pb2.DecodeRecordsResponse.FromString,
+                _registered_method=True)
+        self.EncodeValues = channel.unary_unary(
+                '/thalweg.v1.SchemaService/EncodeValues',
+                request_serializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.FromString,
+                _registered_method=True)
 
 
 class SchemaServiceServicer(object):
@@ -166,6 +176,21 @@ class SchemaServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DecodeRecords(self, request, context):
+        """Turns the keys and values of records into JSON, with the schemas that they name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def EncodeValues(self, request, context):
+        """Turns JSON into keys or values that name a schema of a subject.
+        Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SchemaServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -213,6 +238,16 @@ def add_SchemaServiceServicer_to_server(servicer, server):
                     servicer.ConfigureSubject,
                     request_deserializer=thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectResponse.SerializeToString,
+            ),
+            'DecodeRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.DecodeRecords,
+                    request_deserializer=thalweg_dot_v1_dot_schema__pb2.DecodeRecordsRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_schema__pb2.DecodeRecordsResponse.SerializeToString,
+            ),
+            'EncodeValues': grpc.unary_unary_rpc_method_handler(
+                    servicer.EncodeValues,
+                    request_deserializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -463,6 +498,60 @@ class SchemaService(object):
             '/thalweg.v1.SchemaService/ConfigureSubject',
             thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectRequest.SerializeToString,
             thalweg_dot_v1_dot_schema__pb2.ConfigureSubjectResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DecodeRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.SchemaService/DecodeRecords',
+            thalweg_dot_v1_dot_schema__pb2.DecodeRecordsRequest.SerializeToString,
+            thalweg_dot_v1_dot_schema__pb2.DecodeRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EncodeValues(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.SchemaService/EncodeValues',
+            thalweg_dot_v1_dot_schema__pb2.EncodeValuesRequest.SerializeToString,
+            thalweg_dot_v1_dot_schema__pb2.EncodeValuesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -361,6 +361,7 @@ pub fn all(name: &str) -> Vec<Call> {
         ("GetSchemaVersion", Read),
         ("ListSchemaVersions", Read),
         ("DescribeSubject", Read),
+        ("EncodeValues", Read),
         ("DeleteSchemaVersions", Delete),
         ("ConfigureSubject", AlterConfigs),
     ] {
@@ -372,6 +373,7 @@ pub fn all(name: &str) -> Vec<Call> {
         ));
     }
     calls.push(call("SchemaService", "GetSchema", &[], empty()));
+    calls.push(call("SchemaService", "DecodeRecords", &[], empty()));
     let alter = &[(Alter, Cluster)];
     for method in [
         "CreateToken",

@@ -30,7 +30,14 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                 "the folder is claimed; the brokers delete unused objects again, unless another cluster still writes there",
             )
         }
-        Some(StoreCommand::Restore { topics, from_cluster, new_name, replication_factor, configs }) => {
+        Some(StoreCommand::Restore {
+            topics,
+            from_cluster,
+            new_name,
+            replication_factor,
+            configs,
+            without_schemas,
+        }) => {
             if new_name.is_some() && topics.len() > 1 {
                 return Err(CliError::usage("--as needs a single topic"));
             }
@@ -52,6 +59,7 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                         name,
                         replication_factor,
                         configs: configs.iter().cloned().collect(),
+                        without_schemas,
                     })
                     .await
                 {
@@ -59,6 +67,14 @@ pub async fn run(global: &Global, admin: &Admin, command: Option<StoreCommand>) 
                     Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                         failure =
                             Some(CliError::failed(error).with_hint("choose another name with --as NEW-NAME"));
+                    }
+                    Err(error)
+                        if error
+                            .api_error()
+                            .is_some_and(|error| error.field.as_deref() == Some("without_schemas")) =>
+                    {
+                        let hint = "restore into a cluster without other schemas, or leave them out with --without-schemas";
+                        failure = Some(CliError::failed(error).with_hint(hint));
                     }
                     Err(error) => failure = Some(refused(error, None)),
                 }
@@ -161,6 +177,9 @@ fn report(topic: &proto::RestoreStoredTopicResponse) -> Vec<String> {
             one.partition, one.missing_segments
         ));
     }
+    if topic.schema_count > 0 {
+        lines.push(format!("added {} schemas to the registry", topic.schema_count));
+    }
     if topic.is_folder_shared {
         lines.push("A copy of the old cluster, or restored controllers, have used its folder too. The newest records can be those of either.".to_owned());
     }
@@ -192,6 +211,7 @@ fn restored_json(topic: &proto::RestoreStoredTopicResponse) -> Value {
         "name": topic.name,
         "saved_at_ms": topic.saved_at_ms,
         "is_folder_shared": topic.is_folder_shared,
+        "schema_count": topic.schema_count,
         "partitions": topic.partitions.iter().map(partition).collect::<Value>(),
         "groups": topic.groups.iter().map(group).collect::<Value>(),
     })

@@ -1,5 +1,6 @@
 //! Prints records.
 
+use super::decoder::Decoder;
 use super::offsets;
 use crate::args::records::{ConsumeArgs, Formatter, IsolationArg};
 use crate::error::CliError;
@@ -8,11 +9,12 @@ use crate::global::{Global, OutputFormat};
 use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
-use thalweg_client::Chunk;
+use thalweg_client::proto::DecodedRecord;
+use thalweg_client::{Admin, Chunk, Client};
 use thalweg_core::Offset;
 use thalweg_core::batch::RecordView;
 use thalweg_filter::Filter;
-use thalweg_json::record_json;
+use thalweg_json::{decoded_line, record_json};
 use tokio::task::block_in_place;
 
 /// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no
@@ -40,6 +42,8 @@ pub struct Printer {
     out: BufWriter<io::Stdout>,
     style: Style,
     filter: Filter,
+    /// Set with `--decode`.
+    decodes_with: Option<Admin>,
     left: Option<u64>,
     printed: u64,
     /// Whether to warn at the first record of a transaction. JSON output may be written to a topic again.
@@ -48,7 +52,7 @@ pub struct Printer {
 
 impl Printer {
     /// Creates a printer from the arguments.
-    pub fn new(global: &Global, args: &ConsumeArgs) -> Printer {
+    pub fn new(global: &Global, args: &ConsumeArgs, client: &Client) -> Printer {
         let style = match (args.formatter, &args.format, global.output) {
             (Some(Formatter::Offsets), _, output) => Style::Offsets(output),
             (None, Some(format), _) => Style::Format(format.clone()),
@@ -63,6 +67,7 @@ impl Printer {
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
             filter: args.filter.clone().unwrap_or_default(),
+            decodes_with: args.decode.then(|| client.admin()),
             left: args.max_records,
             printed: 0,
         }
@@ -74,11 +79,17 @@ impl Printer {
     }
 
     /// Prints and counts a record, if it matches the filter.
-    pub fn record(&mut self, topic: &str, partition: i32, record: &RecordView<'_>) -> Result<Next, CliError> {
-        if !self.filter.matches_record(record) {
+    fn record(
+        &mut self,
+        chunk: &Chunk,
+        record: &RecordView<'_>,
+        decoded: Option<&DecodedRecord>,
+    ) -> Result<Next, CliError> {
+        let json = decoded.map(DecodedRecord::json).unwrap_or_default();
+        if !self.filter.matches_decoded((record.key, record.value), json, || record.headers.iter()) {
             return Ok(self.next());
         }
-        self.write(topic, partition, record).map_err(CliError::output)?;
+        self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
         self.printed += 1;
         if let Some(left) = &mut self.left {
             *left = left.saturating_sub(1);
@@ -130,14 +141,17 @@ impl Printer {
         // `block_in_place` lets heartbeats continue, even on one processor.
         block_in_place(|| {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
-            let mut records = chunk.records(scratch);
+            let (mut records, admin, mut ahead) =
+                (chunk.records(scratch), self.decodes_with.clone(), Vec::new());
+            let mut decoder = admin.as_ref().map(|admin| Decoder::new(admin, chunk.records(&mut ahead)));
             while let Some(record) = records.next_record() {
                 let record = record.map_err(CliError::failed)?;
                 if record.offset >= end {
                     break;
                 }
                 let behind = record.offset.advance(1);
-                if self.record(&chunk.topic, chunk.partition.get(), &record)? == Next::Stop {
+                let decoded = decoder.as_mut().map(Decoder::next).transpose()?.flatten();
+                if self.record(chunk, &record, decoded.as_ref())? == Next::Stop {
                     let is_last = records.next_record().is_none();
                     return Ok((if is_last { chunk.next_offset } else { behind }, Next::Stop));
                 }
@@ -156,19 +170,43 @@ impl Printer {
         block_in_place(|| self.out.flush()).map_err(CliError::output)
     }
 
-    fn write(&mut self, topic: &str, partition: i32, record: &RecordView<'_>) -> io::Result<()> {
+    fn write(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        record: &RecordView<'_>,
+        decoded: Option<&DecodedRecord>,
+    ) -> io::Result<()> {
+        let [key, value] =
+            decoded.map(DecodedRecord::json).unwrap_or_default().map(|json| json.map(str::as_bytes));
+        let shown = RecordView { key: key.or(record.key), value: value.or(record.value), ..*record };
+        if let Some(decoded) = decoded {
+            let key = decoded.key.as_ref().filter(|_| matches!(self.style, Style::Format(_)));
+            let value = decoded.value.as_ref().filter(|_| !matches!(self.style, Style::Json));
+            for (part, data) in [("key", key), ("value", value)] {
+                if let Some(data) = data.filter(|data| !data.problem.is_empty()) {
+                    let (offset, why) = (record.offset, data.problem.replace(char::is_control, " "));
+                    eprintln!(
+                        "warning: the {part} of {topic}/{partition}@{offset} is printed as bytes: {why}"
+                    );
+                }
+            }
+        }
         match &self.style {
             Style::Value => {
-                self.out.write_all(record.value.unwrap_or_default())?;
+                self.out.write_all(shown.value.unwrap_or_default())?;
                 self.out.write_all(b"\n")
             }
             Style::Json => {
                 let mut value = record_json(partition, record);
                 value["topic"] = json!(topic);
-                serde_json::to_writer(&mut self.out, &value)?;
+                match decoded {
+                    Some(decoded) => self.out.write_all(decoded_line(value, decoded).as_bytes())?,
+                    None => serde_json::to_writer(&mut self.out, &value)?,
+                }
                 self.out.write_all(b"\n")
             }
-            Style::Format(format) => format.write(&mut self.out, topic, partition, record),
+            Style::Format(format) => format.write(&mut self.out, topic, partition, &shown),
             Style::Offsets(output) => {
                 let line = match output {
                     OutputFormat::Json => offsets::json(partition, record).to_string(),

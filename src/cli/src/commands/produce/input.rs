@@ -1,8 +1,10 @@
 //! Reads the records of `produce` from files and standard input.
 
+use super::encoder::Encoder;
 use crate::args::records::{InputFormat, ProduceArgs};
 use crate::error::CliError;
 use crate::lines::LineSplitter;
+use bytes::Bytes;
 use indicatif::ProgressBar;
 use std::borrow::Cow;
 use std::fmt;
@@ -36,6 +38,10 @@ pub struct Input<'a> {
     parser: LineParser,
     /// The only record, if no input is read.
     only: Option<InputRecord>,
+    encoder: Option<Encoder>,
+    /// With an encoder: the records that wait for it, and those that it has finished.
+    unencoded: Vec<InputRecord>,
+    encoded: std::vec::IntoIter<InputRecord>,
 }
 
 /// One record of the input.
@@ -65,6 +71,7 @@ impl<'a> Input<'a> {
         args: &'a ProduceArgs,
         topic: &'a TopicMetadata,
         progress: &'a ProgressBar,
+        encoder: Option<Encoder>,
     ) -> Result<Input<'a>, CliError> {
         let (chunks, only) = match args.null_value && args.key.is_some() {
             true => (mpsc::channel(1).1, Some(InputRecord { line: Vec::new(), exported: None, place: None })),
@@ -73,11 +80,65 @@ impl<'a> Input<'a> {
         let mut files = file_names(&args.files);
         let parser = LineParser::new(args, files.next().unwrap_or_default());
         let (splitter, lines) = (LineSplitter::default(), Vec::new().into_iter());
-        Ok(Input { args, topic, progress, chunks, splitter, lines, end_of_file: false, files, parser, only })
+        let (end_of_file, unencoded, encoded) = (false, Vec::new(), Vec::new().into_iter());
+        Ok(Input {
+            args,
+            topic,
+            progress,
+            chunks,
+            splitter,
+            lines,
+            end_of_file,
+            files,
+            parser,
+            only,
+            encoder,
+            unencoded,
+            encoded,
+        })
     }
 
     /// Waits for the next record. `None` at the end of the input. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<InputRecord>, CliError> {
+        if self.encoder.is_none() {
+            return self.next_unencoded().await;
+        }
+        if self.encoded.len() == 0 {
+            if self.unencoded.is_empty() {
+                let first = self.next_unencoded().await?;
+                self.unencoded.extend(first);
+                while let Some(line) = self.lines.next() {
+                    let further = self.parse(line)?;
+                    self.unencoded.extend(further);
+                }
+            }
+            self.encode().await?;
+        }
+        Ok(self.encoded.next())
+    }
+
+    /// Encodes the records that wait. Cancel safe.
+    async fn encode(&mut self) -> Result<(), CliError> {
+        let parts = self.unencoded.iter().map(|record| self.to_send(record, &[]));
+        let mut parts = Vec::from_iter(
+            parts.map(|sent| [sent.key, sent.value].map(|part| part.map(Bytes::copy_from_slice))),
+        );
+        if let Some(encoder) = &mut self.encoder {
+            let place_of = |index: usize| {
+                self.unencoded[index].place().map_or("the arguments".to_owned(), ToString::to_string)
+            };
+            encoder.encode(&mut parts, place_of).await?;
+        }
+        let with_parts = |(record, parts): (InputRecord, [Option<Bytes>; 2])| {
+            let [key, value] = parts.map(|part| part.map(Vec::from));
+            let exported = Some(Exported { key, value, ..record.exported.unwrap_or_default() });
+            InputRecord { line: Vec::new(), exported, place: record.place }
+        };
+        self.encoded = Vec::from_iter(self.unencoded.drain(..).zip(parts).map(with_parts)).into_iter();
+        Ok(())
+    }
+
+    async fn next_unencoded(&mut self) -> Result<Option<InputRecord>, CliError> {
         if let Some(only) = self.only.take() {
             return Ok(Some(only));
         }
@@ -113,10 +174,13 @@ impl<'a> Input<'a> {
     fn parse(&mut self, mut line: Vec<u8>) -> Result<Option<InputRecord>, CliError> {
         let mark = line.len() - self.parser.without_mark(&line).len();
         line.drain(..mark);
+        let is_json = self.encoder.as_ref().is_some_and(Encoder::is_for_values);
         let exported = match self.parser.format_of(&line) {
+            // Ignore empty lines between lines of JSON.
+            format if (is_json || format == InputFormat::Json) && line.trim_ascii().is_empty() => {
+                return Ok(None);
+            }
             InputFormat::Lines => None,
-            // Ignore empty lines between exported records.
-            InputFormat::Json if line.trim_ascii().is_empty() => return Ok(None),
             InputFormat::Json => Some(self.parser.exported(&line)?),
         };
         // The whole line is a key, and a line of Windows ends with `\r\n`.

@@ -25,8 +25,18 @@ pub struct Results {
 pub struct Failure {
     /// The reason.
     pub error: DeliveryError,
-    /// The record's place in the input, if this record alone was refused: it is too large.
+    /// The record's place in the input, if this record alone was refused: it is too large, or not valid.
     pub place: Option<LineLocation>,
+}
+
+/// The reason, if the error is that of an invalid record, and not of another one in its batch.
+fn why_invalid(error: &DeliveryError) -> Option<&str> {
+    if let DeliveryError::Refused(error) = error { Some(error.record()?.1) } else { None }
+}
+
+/// The text of an error, without a record's place in its batch.
+pub fn reason(error: &DeliveryError) -> String {
+    why_invalid(error).map_or_else(|| error.to_string(), str::to_owned)
 }
 
 impl Results {
@@ -39,7 +49,12 @@ impl Results {
             Err(error) => {
                 let mut first = self.first_failure.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
                 // Other errors concern a whole batch, or all records.
-                let place = place.filter(|_| error.code() == Some(ErrorCode::MessageTooLarge));
+                let is_invalid = why_invalid(&error).is_some();
+                let place = place.filter(|_| is_invalid || error.code() == Some(ErrorCode::MessageTooLarge));
+                // The records before it in its batch have failed because of it.
+                first.take_if(|first| {
+                    is_invalid && first.error.code() == error.code() && why_invalid(&first.error).is_none()
+                });
                 first.get_or_insert(Failure { error, place });
                 self.failed.fetch_add(1, Ordering::Release);
             }

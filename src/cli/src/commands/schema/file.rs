@@ -1,43 +1,42 @@
-//! Reads the file of a schema.
+//! Reads files as people save them.
 
 use crate::args::schemas::{FormatArg, SchemaFile};
 use crate::error::CliError;
 use std::fs::File;
 use std::io::{self, Read};
-use thalweg_client::proto::{self, SchemaFormat};
+use std::path::Path;
+use thalweg_client::proto::SchemaFormat;
 
-/// The most bytes that are read. In UTF-16, the largest schema has 2 MiB.
-const MAX_BYTES: u64 = 2 << 20;
+/// The most MiB of a file with a schema.
+pub(super) const SCHEMA_MIB: u64 = 1;
 
-/// The schema in a file, with the references of the command.
-pub(super) fn read(
-    SchemaFile { file, format, references, .. }: &SchemaFile,
-) -> Result<proto::Schema, CliError> {
+/// The language of a command's file.
+pub(super) fn format_of(SchemaFile { file, format, .. }: &SchemaFile) -> Result<SchemaFormat, CliError> {
     let extension = file.extension().and_then(|extension| extension.to_str()).map(str::to_ascii_lowercase);
-    let format = match (format, extension.as_deref()) {
-        (Some(FormatArg::Avro), _) | (None, Some("avsc" | "avro")) => SchemaFormat::Avro,
-        (Some(FormatArg::Protobuf), _) | (None, Some("proto")) => SchemaFormat::Protobuf,
-        (Some(FormatArg::Json), _) | (None, Some("json")) => SchemaFormat::Json,
-        (None, _) => {
-            return Err(CliError::usage(format_args!(
-                "the name of the file {} does not tell its language; add --format avro, protobuf or json",
-                file.display()
-            )));
-        }
-    };
+    match (format, extension.as_deref()) {
+        (Some(FormatArg::Avro), _) | (None, Some("avsc" | "avro")) => Ok(SchemaFormat::Avro),
+        (Some(FormatArg::Protobuf), _) | (None, Some("proto")) => Ok(SchemaFormat::Protobuf),
+        (Some(FormatArg::Json), _) | (None, Some("json")) => Ok(SchemaFormat::Json),
+        (None, _) => Err(CliError::usage(format_args!(
+            "the name of the file {} does not tell its language; add --format avro, protobuf or json",
+            file.display()
+        ))),
+    }
+}
+
+/// The text of a file, or of standard input for `-`. In UTF-16, it can have twice the size.
+pub(super) fn read(file: &Path, max_mib: u64) -> Result<String, CliError> {
     let unreadable =
         |why: &dyn std::fmt::Display| CliError::failed(format_args!("cannot read {}: {why}", file.display()));
-    let mut bytes = Vec::new();
+    let (mut bytes, most) = (Vec::new(), max_mib << 21);
     let read = match file.as_os_str() == "-" {
-        true => io::stdin().take(MAX_BYTES + 1).read_to_end(&mut bytes),
-        false => File::open(file).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes)),
+        true => io::stdin().take(most + 1).read_to_end(&mut bytes),
+        false => File::open(file).and_then(|file| file.take(most + 1).read_to_end(&mut bytes)),
     };
-    if read.map_err(|error| unreadable(&error))? as u64 > MAX_BYTES {
-        return Err(unreadable(&"a schema has at most 1 MiB"));
+    if read.map_err(|error| unreadable(&error))? as u64 > most {
+        return Err(unreadable(&format_args!("it can have at most {max_mib} MiB")));
     }
-    let text =
-        decode(bytes).ok_or_else(|| unreadable(&"it is neither UTF-8, nor UTF-16 with a byte-order mark"))?;
-    Ok(proto::Schema { format: format.into(), text, references: references.clone(), ..Default::default() })
+    decode(bytes).ok_or_else(|| unreadable(&"it is neither UTF-8, nor UTF-16 with a byte-order mark"))
 }
 
 fn decode(bytes: Vec<u8>) -> Option<String> {

@@ -4,13 +4,15 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Record } from "./common_pb.js";
+import { file_thalweg_v1_common } from "./common_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file thalweg/v1/schema.proto.
  */
 export const file_thalweg_v1_schema: GenFile = /*@__PURE__*/
-  fileDesc("Chd0aGFsd2VnL3YxL3NjaGVtYS5wcm90bxIKdGhhbHdlZy52MSKVAQoGU2NoZW1hEigKBmZvcm1hdBgBIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0EgwKBHRleHQYAiABKAkSLwoKcmVmZXJlbmNlcxgDIAMoCzIbLnRoYWx3ZWcudjEuU2NoZW1hUmVmZXJlbmNlEhAKCG1ldGFkYXRhGAQgASgJEhAKCHJ1bGVfc2V0GAUgASgJIkEKD1NjaGVtYVJlZmVyZW5jZRIMCgRuYW1lGAEgASgJEg8KB3N1YmplY3QYAiABKAkSDwoHdmVyc2lvbhgDIAEoBSKDAQoNU2NoZW1hVmVyc2lvbhIPCgdzdWJqZWN0GAEgASgJEg8KB3ZlcnNpb24YAiABKAUSCgoCaWQYAyABKAUSDAoEZ3VpZBgEIAEoCRIiCgZzY2hlbWEYBSABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRISCgppc19kZWxldGVkGAYgASgIIpABCg9TdWJqZWN0U2V0dGluZ3MSMAoNY29tcGF0aWJpbGl0eRgBIAEoDjIZLnRoYWx3ZWcudjEuQ29tcGF0aWJpbGl0eRIWCglub3JtYWxpemUYAiABKAhIAIgBARIlCgRtb2RlGAMgASgOMhcudGhhbHdlZy52MS5TdWJqZWN0TW9kZUIMCgpfbm9ybWFsaXplIqcBChVSZWdpc3RlclNjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIRCglub3JtYWxpemUYAyABKAgSDwoCaWQYBCABKAVIAIgBARIUCgd2ZXJzaW9uGAUgASgFSAGIAQESDAoEZ3VpZBgGIAEoCUIFCgNfaWRCCgoIX3ZlcnNpb24iVAoWUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEg4KBmlzX25ldxgCIAEoCCJ4ChFGaW5kU2NoZW1hUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hEhcKD2luY2x1ZGVfZGVsZXRlZBgDIAEoCBIVCg1hc19kZXNjcmlwdG9yGAQgASgIIkAKEkZpbmRTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uImsKEkNoZWNrU2NoZW1hUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hEhQKB3ZlcnNpb24YAyABKAVIAIgBAUIKCghfdmVyc2lvbiInChNDaGVja1NjaGVtYVJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJIkMKEEdldFNjaGVtYVJlcXVlc3QSCgoCaWQYASABKAUSDAoEZ3VpZBgCIAEoCRIVCg1hc19kZXNjcmlwdG9yGAMgASgIIlEKEUdldFNjaGVtYVJlc3BvbnNlEgoKAmlkGAEgASgFEgwKBGd1aWQYAiABKAkSIgoGc2NoZW1hGAMgASgLMhIudGhhbHdlZy52MS5TY2hlbWEimAEKF0dldFNjaGVtYVZlcnNpb25SZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSFAoHdmVyc2lvbhgCIAEoBUgAiAEBEhcKD2luY2x1ZGVfZGVsZXRlZBgDIAEoCBIVCg1hc19kZXNjcmlwdG9yGAQgASgIEhoKEndpdGhfcmVmZXJlbmNlZF9ieRgFIAEoCEIKCghfdmVyc2lvbiJdChhHZXRTY2hlbWFWZXJzaW9uUmVzcG9uc2USKgoHdmVyc2lvbhgBIAEoCzIZLnRoYWx3ZWcudjEuU2NoZW1hVmVyc2lvbhIVCg1yZWZlcmVuY2VkX2J5GAIgAygFIs4BChlMaXN0U2NoZW1hVmVyc2lvbnNSZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSFgoOc3ViamVjdF9wcmVmaXgYAiABKAkSDwoCaWQYAyABKAVIAIgBARIXCg9pbmNsdWRlX2RlbGV0ZWQYBCABKAgSEwoLbGF0ZXN0X29ubHkYBSABKAgSFAoMd2l0aF9zY2hlbWFzGAYgASgIEhUKDWFmdGVyX3N1YmplY3QYByABKAkSFQoNYWZ0ZXJfdmVyc2lvbhgIIAEoBUIFCgNfaWQiWwoaTGlzdFNjaGVtYVZlcnNpb25zUmVzcG9uc2USKwoIdmVyc2lvbnMYASADKAsyGS50aGFsd2VnLnYxLlNjaGVtYVZlcnNpb24SEAoIaGFzX21vcmUYAiABKAgiYwobRGVsZXRlU2NoZW1hVmVyc2lvbnNSZXF1ZXN0Eg8KB3N1YmplY3QYASABKAkSFAoHdmVyc2lvbhgCIAEoBUgAiAEBEhEKCXBlcm1hbmVudBgDIAEoCEIKCghfdmVyc2lvbiIwChxEZWxldGVTY2hlbWFWZXJzaW9uc1Jlc3BvbnNlEhAKCHZlcnNpb25zGAEgAygFIikKFkRlc2NyaWJlU3ViamVjdFJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCSJzChdEZXNjcmliZVN1YmplY3RSZXNwb25zZRIoCgNvd24YASABKAsyGy50aGFsd2VnLnYxLlN1YmplY3RTZXR0aW5ncxIuCgllZmZlY3RpdmUYAiABKAsyGy50aGFsd2VnLnYxLlN1YmplY3RTZXR0aW5ncyJyChdDb25maWd1cmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEigKA3NldBgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEg0KBXVuc2V0GAMgAygJEg0KBWZvcmNlGAQgASgIIoMBChhDb25maWd1cmVTdWJqZWN0UmVzcG9uc2USMwoGYmVmb3JlGAEgASgLMiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRIyCgVhZnRlchgCIAEoCzIjLnRoYWx3ZWcudjEuRGVzY3JpYmVTdWJqZWN0UmVzcG9uc2UqeQoMU2NoZW1hRm9ybWF0Eh0KGVNDSEVNQV9GT1JNQVRfVU5TUEVDSUZJRUQQABIWChJTQ0hFTUFfRk9STUFUX0FWUk8QARIaChZTQ0hFTUFfRk9STUFUX1BST1RPQlVGEAISFgoSU0NIRU1BX0ZPUk1BVF9KU09OEAMqhQIKDUNvbXBhdGliaWxpdHkSHQoZQ09NUEFUSUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkNPTVBBVElCSUxJVFlfTk9ORRABEhoKFkNPTVBBVElCSUxJVFlfQkFDS1dBUkQQAhIlCiFDT01QQVRJQklMSVRZX0JBQ0tXQVJEX1RSQU5TSVRJVkUQAxIZChVDT01QQVRJQklMSVRZX0ZPUldBUkQQBBIkCiBDT01QQVRJQklMSVRZX0ZPUldBUkRfVFJBTlNJVElWRRAFEhYKEkNPTVBBVElCSUxJVFlfRlVMTBAGEiEKHUNPTVBBVElCSUxJVFlfRlVMTF9UUkFOU0lUSVZFEAcqnwEKC1N1YmplY3RNb2RlEhwKGFNVQkpFQ1RfTU9ERV9VTlNQRUNJRklFRBAAEhoKFlNVQkpFQ1RfTU9ERV9SRUFEV1JJVEUQARIZChVTVUJKRUNUX01PREVfUkVBRE9OTFkQAhIiCh5TVUJKRUNUX01PREVfUkVBRE9OTFlfT1ZFUlJJREUQAxIXChNTVUJKRUNUX01PREVfSU1QT1JUEAQyuQYKDVNjaGVtYVNlcnZpY2USVwoOUmVnaXN0ZXJTY2hlbWESIS50aGFsd2VnLnYxLlJlZ2lzdGVyU2NoZW1hUmVxdWVzdBoiLnRoYWx3ZWcudjEuUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRJLCgpGaW5kU2NoZW1hEh0udGhhbHdlZy52MS5GaW5kU2NoZW1hUmVxdWVzdBoeLnRoYWx3ZWcudjEuRmluZFNjaGVtYVJlc3BvbnNlEk4KC0NoZWNrU2NoZW1hEh4udGhhbHdlZy52MS5DaGVja1NjaGVtYVJlcXVlc3QaHy50aGFsd2VnLnYxLkNoZWNrU2NoZW1hUmVzcG9uc2USSAoJR2V0U2NoZW1hEhwudGhhbHdlZy52MS5HZXRTY2hlbWFSZXF1ZXN0Gh0udGhhbHdlZy52MS5HZXRTY2hlbWFSZXNwb25zZRJdChBHZXRTY2hlbWFWZXJzaW9uEiMudGhhbHdlZy52MS5HZXRTY2hlbWFWZXJzaW9uUmVxdWVzdBokLnRoYWx3ZWcudjEuR2V0U2NoZW1hVmVyc2lvblJlc3BvbnNlEmMKEkxpc3RTY2hlbWFWZXJzaW9ucxIlLnRoYWx3ZWcudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVxdWVzdBomLnRoYWx3ZWcudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVzcG9uc2USaQoURGVsZXRlU2NoZW1hVmVyc2lvbnMSJy50aGFsd2VnLnYxLkRlbGV0ZVNjaGVtYVZlcnNpb25zUmVxdWVzdBooLnRoYWx3ZWcudjEuRGVsZXRlU2NoZW1hVmVyc2lvbnNSZXNwb25zZRJaCg9EZXNjcmliZVN1YmplY3QSIi50aGFsd2VnLnYxLkRlc2NyaWJlU3ViamVjdFJlcXVlc3QaIy50aGFsd2VnLnYxLkRlc2NyaWJlU3ViamVjdFJlc3BvbnNlEl0KEENvbmZpZ3VyZVN1YmplY3QSIy50aGFsd2VnLnYxLkNvbmZpZ3VyZVN1YmplY3RSZXF1ZXN0GiQudGhhbHdlZy52MS5Db25maWd1cmVTdWJqZWN0UmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z");
+  fileDesc("Chd0aGFsd2VnL3YxL3NjaGVtYS5wcm90bxIKdGhhbHdlZy52MSKVAQoGU2NoZW1hEigKBmZvcm1hdBgBIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0EgwKBHRleHQYAiABKAkSLwoKcmVmZXJlbmNlcxgDIAMoCzIbLnRoYWx3ZWcudjEuU2NoZW1hUmVmZXJlbmNlEhAKCG1ldGFkYXRhGAQgASgJEhAKCHJ1bGVfc2V0GAUgASgJIkEKD1NjaGVtYVJlZmVyZW5jZRIMCgRuYW1lGAEgASgJEg8KB3N1YmplY3QYAiABKAkSDwoHdmVyc2lvbhgDIAEoBSKDAQoNU2NoZW1hVmVyc2lvbhIPCgdzdWJqZWN0GAEgASgJEg8KB3ZlcnNpb24YAiABKAUSCgoCaWQYAyABKAUSDAoEZ3VpZBgEIAEoCRIiCgZzY2hlbWEYBSABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRISCgppc19kZWxldGVkGAYgASgIIpABCg9TdWJqZWN0U2V0dGluZ3MSMAoNY29tcGF0aWJpbGl0eRgBIAEoDjIZLnRoYWx3ZWcudjEuQ29tcGF0aWJpbGl0eRIWCglub3JtYWxpemUYAiABKAhIAIgBARIlCgRtb2RlGAMgASgOMhcudGhhbHdlZy52MS5TdWJqZWN0TW9kZUIMCgpfbm9ybWFsaXplIqcBChVSZWdpc3RlclNjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIRCglub3JtYWxpemUYAyABKAgSDwoCaWQYBCABKAVIAIgBARIUCgd2ZXJzaW9uGAUgASgFSAGIAQESDAoEZ3VpZBgGIAEoCUIFCgNfaWRCCgoIX3ZlcnNpb24iVAoWUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEg4KBmlzX25ldxgCIAEoCCJ4ChFGaW5kU2NoZW1hUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hEhcKD2luY2x1ZGVfZGVsZXRlZBgDIAEoCBIVCg1hc19kZXNjcmlwdG9yGAQgASgIIkAKEkZpbmRTY2hlbWFSZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uIpYBChJDaGVja1NjaGVtYVJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIiCgZzY2hlbWEYAiABKAsyEi50aGFsd2VnLnYxLlNjaGVtYRIUCgd2ZXJzaW9uGAMgASgFSACIAQESKQoHaW1wb3J0cxgEIAMoCzIYLnRoYWx3ZWcudjEuU2NoZW1hSW1wb3J0QgoKCF92ZXJzaW9uIkMKDFNjaGVtYUltcG9ydBIPCgdzdWJqZWN0GAEgASgJEiIKBnNjaGVtYRgCIAEoCzISLnRoYWx3ZWcudjEuU2NoZW1hIicKE0NoZWNrU2NoZW1hUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkiQwoQR2V0U2NoZW1hUmVxdWVzdBIKCgJpZBgBIAEoBRIMCgRndWlkGAIgASgJEhUKDWFzX2Rlc2NyaXB0b3IYAyABKAgiUQoRR2V0U2NoZW1hUmVzcG9uc2USCgoCaWQYASABKAUSDAoEZ3VpZBgCIAEoCRIiCgZzY2hlbWEYAyABKAsyEi50aGFsd2VnLnYxLlNjaGVtYSKYAQoXR2V0U2NoZW1hVmVyc2lvblJlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESFwoPaW5jbHVkZV9kZWxldGVkGAMgASgIEhUKDWFzX2Rlc2NyaXB0b3IYBCABKAgSGgoSd2l0aF9yZWZlcmVuY2VkX2J5GAUgASgIQgoKCF92ZXJzaW9uIl0KGEdldFNjaGVtYVZlcnNpb25SZXNwb25zZRIqCgd2ZXJzaW9uGAEgASgLMhkudGhhbHdlZy52MS5TY2hlbWFWZXJzaW9uEhUKDXJlZmVyZW5jZWRfYnkYAiADKAUizgEKGUxpc3RTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIWCg5zdWJqZWN0X3ByZWZpeBgCIAEoCRIPCgJpZBgDIAEoBUgAiAEBEhcKD2luY2x1ZGVfZGVsZXRlZBgEIAEoCBITCgtsYXRlc3Rfb25seRgFIAEoCBIUCgx3aXRoX3NjaGVtYXMYBiABKAgSFQoNYWZ0ZXJfc3ViamVjdBgHIAEoCRIVCg1hZnRlcl92ZXJzaW9uGAggASgFQgUKA19pZCJbChpMaXN0U2NoZW1hVmVyc2lvbnNSZXNwb25zZRIrCgh2ZXJzaW9ucxgBIAMoCzIZLnRoYWx3ZWcudjEuU2NoZW1hVmVyc2lvbhIQCghoYXNfbW9yZRgCIAEoCCJjChtEZWxldGVTY2hlbWFWZXJzaW9uc1JlcXVlc3QSDwoHc3ViamVjdBgBIAEoCRIUCgd2ZXJzaW9uGAIgASgFSACIAQESEQoJcGVybWFuZW50GAMgASgIQgoKCF92ZXJzaW9uIjAKHERlbGV0ZVNjaGVtYVZlcnNpb25zUmVzcG9uc2USEAoIdmVyc2lvbnMYASADKAUiKQoWRGVzY3JpYmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJInMKF0Rlc2NyaWJlU3ViamVjdFJlc3BvbnNlEigKA293bhgBIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEi4KCWVmZmVjdGl2ZRgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzIocBChdDb25maWd1cmVTdWJqZWN0UmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEigKA3NldBgCIAEoCzIbLnRoYWx3ZWcudjEuU3ViamVjdFNldHRpbmdzEg0KBXVuc2V0GAMgAygJEg0KBWZvcmNlGAQgASgIEhMKC2JlZ2luX2VtcHR5GAUgASgIIoMBChhDb25maWd1cmVTdWJqZWN0UmVzcG9uc2USMwoGYmVmb3JlGAEgASgLMiMudGhhbHdlZy52MS5EZXNjcmliZVN1YmplY3RSZXNwb25zZRIyCgVhZnRlchgCIAEoCzIjLnRoYWx3ZWcudjEuRGVzY3JpYmVTdWJqZWN0UmVzcG9uc2UiOwoURGVjb2RlUmVjb3Jkc1JlcXVlc3QSIwoHcmVjb3JkcxgBIAMoCzISLnRoYWx3ZWcudjEuUmVjb3JkIkMKFURlY29kZVJlY29yZHNSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkudGhhbHdlZy52MS5EZWNvZGVkUmVjb3JkIl0KDURlY29kZWRSZWNvcmQSJAoDa2V5GAEgASgLMhcudGhhbHdlZy52MS5EZWNvZGVkRGF0YRImCgV2YWx1ZRgCIAEoCzIXLnRoYWx3ZWcudjEuRGVjb2RlZERhdGEifAoLRGVjb2RlZERhdGESDAoEanNvbhgBIAEoCRIPCgdwcm9ibGVtGAIgASgJEhYKCXNjaGVtYV9pZBgDIAEoBUgAiAEBEigKBmZvcm1hdBgEIAEoDjIYLnRoYWx3ZWcudjEuU2NoZW1hRm9ybWF0QgwKCl9zY2hlbWFfaWQiZwoTRW5jb2RlVmFsdWVzUmVxdWVzdBIPCgdzdWJqZWN0GAEgASgJEhQKB3ZlcnNpb24YAiABKAVIAIgBARIPCgdtZXNzYWdlGAMgASgJEgwKBGpzb24YBCADKAxCCgoIX3ZlcnNpb24iQwoURW5jb2RlVmFsdWVzUmVzcG9uc2USDgoGdmFsdWVzGAEgAygMEgoKAmlkGAIgASgFEg8KB3ZlcnNpb24YAyABKAUqeQoMU2NoZW1hRm9ybWF0Eh0KGVNDSEVNQV9GT1JNQVRfVU5TUEVDSUZJRUQQABIWChJTQ0hFTUFfRk9STUFUX0FWUk8QARIaChZTQ0hFTUFfRk9STUFUX1BST1RPQlVGEAISFgoSU0NIRU1BX0ZPUk1BVF9KU09OEAMqhQIKDUNvbXBhdGliaWxpdHkSHQoZQ09NUEFUSUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkNPTVBBVElCSUxJVFlfTk9ORRABEhoKFkNPTVBBVElCSUxJVFlfQkFDS1dBUkQQAhIlCiFDT01QQVRJQklMSVRZX0JBQ0tXQVJEX1RSQU5TSVRJVkUQAxIZChVDT01QQVRJQklMSVRZX0ZPUldBUkQQBBIkCiBDT01QQVRJQklMSVRZX0ZPUldBUkRfVFJBTlNJVElWRRAFEhYKEkNPTVBBVElCSUxJVFlfRlVMTBAGEiEKHUNPTVBBVElCSUxJVFlfRlVMTF9UUkFOU0lUSVZFEAcqnwEKC1N1YmplY3RNb2RlEhwKGFNVQkpFQ1RfTU9ERV9VTlNQRUNJRklFRBAAEhoKFlNVQkpFQ1RfTU9ERV9SRUFEV1JJVEUQARIZChVTVUJKRUNUX01PREVfUkVBRE9OTFkQAhIiCh5TVUJKRUNUX01PREVfUkVBRE9OTFlfT1ZFUlJJREUQAxIXChNTVUJKRUNUX01PREVfSU1QT1JUEAQy4gcKDVNjaGVtYVNlcnZpY2USVwoOUmVnaXN0ZXJTY2hlbWESIS50aGFsd2VnLnYxLlJlZ2lzdGVyU2NoZW1hUmVxdWVzdBoiLnRoYWx3ZWcudjEuUmVnaXN0ZXJTY2hlbWFSZXNwb25zZRJLCgpGaW5kU2NoZW1hEh0udGhhbHdlZy52MS5GaW5kU2NoZW1hUmVxdWVzdBoeLnRoYWx3ZWcudjEuRmluZFNjaGVtYVJlc3BvbnNlEk4KC0NoZWNrU2NoZW1hEh4udGhhbHdlZy52MS5DaGVja1NjaGVtYVJlcXVlc3QaHy50aGFsd2VnLnYxLkNoZWNrU2NoZW1hUmVzcG9uc2USSAoJR2V0U2NoZW1hEhwudGhhbHdlZy52MS5HZXRTY2hlbWFSZXF1ZXN0Gh0udGhhbHdlZy52MS5HZXRTY2hlbWFSZXNwb25zZRJdChBHZXRTY2hlbWFWZXJzaW9uEiMudGhhbHdlZy52MS5HZXRTY2hlbWFWZXJzaW9uUmVxdWVzdBokLnRoYWx3ZWcudjEuR2V0U2NoZW1hVmVyc2lvblJlc3BvbnNlEmMKEkxpc3RTY2hlbWFWZXJzaW9ucxIlLnRoYWx3ZWcudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVxdWVzdBomLnRoYWx3ZWcudjEuTGlzdFNjaGVtYVZlcnNpb25zUmVzcG9uc2USaQoURGVsZXRlU2NoZW1hVmVyc2lvbnMSJy50aGFsd2VnLnYxLkRlbGV0ZVNjaGVtYVZlcnNpb25zUmVxdWVzdBooLnRoYWx3ZWcudjEuRGVsZXRlU2NoZW1hVmVyc2lvbnNSZXNwb25zZRJaCg9EZXNjcmliZVN1YmplY3QSIi50aGFsd2VnLnYxLkRlc2NyaWJlU3ViamVjdFJlcXVlc3QaIy50aGFsd2VnLnYxLkRlc2NyaWJlU3ViamVjdFJlc3BvbnNlEl0KEENvbmZpZ3VyZVN1YmplY3QSIy50aGFsd2VnLnYxLkNvbmZpZ3VyZVN1YmplY3RSZXF1ZXN0GiQudGhhbHdlZy52MS5Db25maWd1cmVTdWJqZWN0UmVzcG9uc2USVAoNRGVjb2RlUmVjb3JkcxIgLnRoYWx3ZWcudjEuRGVjb2RlUmVjb3Jkc1JlcXVlc3QaIS50aGFsd2VnLnYxLkRlY29kZVJlY29yZHNSZXNwb25zZRJRCgxFbmNvZGVWYWx1ZXMSHy50aGFsd2VnLnYxLkVuY29kZVZhbHVlc1JlcXVlc3QaIC50aGFsd2VnLnYxLkVuY29kZVZhbHVlc1Jlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
 
 /**
  * A schema.
@@ -360,6 +362,14 @@ export type CheckSchemaRequest = Message<"thalweg.v1.CheckSchemaRequest"> & {
    * @generated from field: optional int32 version = 3;
    */
   version?: number | undefined;
+
+  /**
+   * Check as if these were registered first, in this order. A reference to version -1 of their subjects means them.
+   * At most 100.
+   *
+   * @generated from field: repeated thalweg.v1.SchemaImport imports = 4;
+   */
+  imports: SchemaImport[];
 };
 
 /**
@@ -368,6 +378,34 @@ export type CheckSchemaRequest = Message<"thalweg.v1.CheckSchemaRequest"> & {
  */
 export const CheckSchemaRequestSchema: GenMessage<CheckSchemaRequest> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_schema, 8);
+
+/**
+ * A schema that a checked one uses, and that may not be registered yet.
+ *
+ * @generated from message thalweg.v1.SchemaImport
+ */
+export type SchemaImport = Message<"thalweg.v1.SchemaImport"> & {
+  /**
+   * Its subject.
+   *
+   * @generated from field: string subject = 1;
+   */
+  subject: string;
+
+  /**
+   * The schema.
+   *
+   * @generated from field: thalweg.v1.Schema schema = 2;
+   */
+  schema?: Schema | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.SchemaImport.
+ * Use `create(SchemaImportSchema)` to create a new message.
+ */
+export const SchemaImportSchema: GenMessage<SchemaImport> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 9);
 
 /**
  * The result of a check.
@@ -388,7 +426,7 @@ export type CheckSchemaResponse = Message<"thalweg.v1.CheckSchemaResponse"> & {
  * Use `create(CheckSchemaResponseSchema)` to create a new message.
  */
 export const CheckSchemaResponseSchema: GenMessage<CheckSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 9);
+  messageDesc(file_thalweg_v1_schema, 10);
 
 /**
  * Names a schema.
@@ -423,7 +461,7 @@ export type GetSchemaRequest = Message<"thalweg.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 10);
+  messageDesc(file_thalweg_v1_schema, 11);
 
 /**
  * A schema with its names.
@@ -458,7 +496,7 @@ export type GetSchemaResponse = Message<"thalweg.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 11);
+  messageDesc(file_thalweg_v1_schema, 12);
 
 /**
  * Names a version.
@@ -507,7 +545,7 @@ export type GetSchemaVersionRequest = Message<"thalweg.v1.GetSchemaVersionReques
  * Use `create(GetSchemaVersionRequestSchema)` to create a new message.
  */
 export const GetSchemaVersionRequestSchema: GenMessage<GetSchemaVersionRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 12);
+  messageDesc(file_thalweg_v1_schema, 13);
 
 /**
  * One version.
@@ -535,7 +573,7 @@ export type GetSchemaVersionResponse = Message<"thalweg.v1.GetSchemaVersionRespo
  * Use `create(GetSchemaVersionResponseSchema)` to create a new message.
  */
 export const GetSchemaVersionResponseSchema: GenMessage<GetSchemaVersionResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 13);
+  messageDesc(file_thalweg_v1_schema, 14);
 
 /**
  * Selects versions. All conditions must hold.
@@ -605,7 +643,7 @@ export type ListSchemaVersionsRequest = Message<"thalweg.v1.ListSchemaVersionsRe
  * Use `create(ListSchemaVersionsRequestSchema)` to create a new message.
  */
 export const ListSchemaVersionsRequestSchema: GenMessage<ListSchemaVersionsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 14);
+  messageDesc(file_thalweg_v1_schema, 15);
 
 /**
  * One page of versions: at most 10,000, and about 2 MiB.
@@ -633,7 +671,7 @@ export type ListSchemaVersionsResponse = Message<"thalweg.v1.ListSchemaVersionsR
  * Use `create(ListSchemaVersionsResponseSchema)` to create a new message.
  */
 export const ListSchemaVersionsResponseSchema: GenMessage<ListSchemaVersionsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 15);
+  messageDesc(file_thalweg_v1_schema, 16);
 
 /**
  * Names the versions to delete. A soft deletion hides them from lists and checks, and their ids still work.
@@ -669,7 +707,7 @@ export type DeleteSchemaVersionsRequest = Message<"thalweg.v1.DeleteSchemaVersio
  * Use `create(DeleteSchemaVersionsRequestSchema)` to create a new message.
  */
 export const DeleteSchemaVersionsRequestSchema: GenMessage<DeleteSchemaVersionsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 16);
+  messageDesc(file_thalweg_v1_schema, 17);
 
 /**
  * The result of a deletion.
@@ -690,7 +728,7 @@ export type DeleteSchemaVersionsResponse = Message<"thalweg.v1.DeleteSchemaVersi
  * Use `create(DeleteSchemaVersionsResponseSchema)` to create a new message.
  */
 export const DeleteSchemaVersionsResponseSchema: GenMessage<DeleteSchemaVersionsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 17);
+  messageDesc(file_thalweg_v1_schema, 18);
 
 /**
  * Names a subject.
@@ -711,7 +749,7 @@ export type DescribeSubjectRequest = Message<"thalweg.v1.DescribeSubjectRequest"
  * Use `create(DescribeSubjectRequestSchema)` to create a new message.
  */
 export const DescribeSubjectRequestSchema: GenMessage<DescribeSubjectRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 18);
+  messageDesc(file_thalweg_v1_schema, 19);
 
 /**
  * The settings of a subject or of the registry.
@@ -739,7 +777,7 @@ export type DescribeSubjectResponse = Message<"thalweg.v1.DescribeSubjectRespons
  * Use `create(DescribeSubjectResponseSchema)` to create a new message.
  */
 export const DescribeSubjectResponseSchema: GenMessage<DescribeSubjectResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 19);
+  messageDesc(file_thalweg_v1_schema, 20);
 
 /**
  * Changes of settings: all or none.
@@ -774,6 +812,14 @@ export type ConfigureSubjectRequest = Message<"thalweg.v1.ConfigureSubjectReques
    * @generated from field: bool force = 4;
    */
   force: boolean;
+
+  /**
+   * After the controllers were lost or restored, the registry takes no change until its topic is back. This says that
+   * there is no topic to wait for. It has no effect if the topic exists. It needs the right to alter the cluster.
+   *
+   * @generated from field: bool begin_empty = 5;
+   */
+  beginEmpty: boolean;
 };
 
 /**
@@ -781,7 +827,7 @@ export type ConfigureSubjectRequest = Message<"thalweg.v1.ConfigureSubjectReques
  * Use `create(ConfigureSubjectRequestSchema)` to create a new message.
  */
 export const ConfigureSubjectRequestSchema: GenMessage<ConfigureSubjectRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 20);
+  messageDesc(file_thalweg_v1_schema, 21);
 
 /**
  * The result of a change of settings.
@@ -809,7 +855,196 @@ export type ConfigureSubjectResponse = Message<"thalweg.v1.ConfigureSubjectRespo
  * Use `create(ConfigureSubjectResponseSchema)` to create a new message.
  */
 export const ConfigureSubjectResponseSchema: GenMessage<ConfigureSubjectResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_schema, 21);
+  messageDesc(file_thalweg_v1_schema, 22);
+
+/**
+ * Records to decode.
+ *
+ * @generated from message thalweg.v1.DecodeRecordsRequest
+ */
+export type DecodeRecordsRequest = Message<"thalweg.v1.DecodeRecordsRequest"> & {
+  /**
+   * The records. Only their keys, values and headers are read.
+   *
+   * @generated from field: repeated thalweg.v1.Record records = 1;
+   */
+  records: Record[];
+};
+
+/**
+ * Describes the message thalweg.v1.DecodeRecordsRequest.
+ * Use `create(DecodeRecordsRequestSchema)` to create a new message.
+ */
+export const DecodeRecordsRequestSchema: GenMessage<DecodeRecordsRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 23);
+
+/**
+ * The first records of the request, decoded. Ask again for the others.
+ *
+ * @generated from message thalweg.v1.DecodeRecordsResponse
+ */
+export type DecodeRecordsResponse = Message<"thalweg.v1.DecodeRecordsResponse"> & {
+  /**
+   * At least one record, and more up to about 2 MiB.
+   *
+   * @generated from field: repeated thalweg.v1.DecodedRecord records = 1;
+   */
+  records: DecodedRecord[];
+};
+
+/**
+ * Describes the message thalweg.v1.DecodeRecordsResponse.
+ * Use `create(DecodeRecordsResponseSchema)` to create a new message.
+ */
+export const DecodeRecordsResponseSchema: GenMessage<DecodeRecordsResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 24);
+
+/**
+ * The key and the value of a record as JSON.
+ *
+ * @generated from message thalweg.v1.DecodedRecord
+ */
+export type DecodedRecord = Message<"thalweg.v1.DecodedRecord"> & {
+  /**
+   * The key. Absent: it is null, or names no schema.
+   *
+   * @generated from field: thalweg.v1.DecodedData key = 1;
+   */
+  key?: DecodedData | undefined;
+
+  /**
+   * The value. Absent: it is null.
+   *
+   * @generated from field: thalweg.v1.DecodedData value = 2;
+   */
+  value?: DecodedData | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.DecodedRecord.
+ * Use `create(DecodedRecordSchema)` to create a new message.
+ */
+export const DecodedRecordSchema: GenMessage<DecodedRecord> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 25);
+
+/**
+ * A key or a value as JSON, or the reason why it does not decode.
+ *
+ * @generated from message thalweg.v1.DecodedData
+ */
+export type DecodedData = Message<"thalweg.v1.DecodedData"> & {
+  /**
+   * JSON in one line, at most 16 MiB. Numbers have all their digits. Empty: see `problem`.
+   *
+   * @generated from field: string json = 1;
+   */
+  json: string;
+
+  /**
+   * Why the data does not decode.
+   *
+   * @generated from field: string problem = 2;
+   */
+  problem: string;
+
+  /**
+   * The id of the schema that the data names.
+   *
+   * @generated from field: optional int32 schema_id = 3;
+   */
+  schemaId?: number | undefined;
+
+  /**
+   * The format of that schema, if the schema is known.
+   *
+   * @generated from field: thalweg.v1.SchemaFormat format = 4;
+   */
+  format: SchemaFormat;
+};
+
+/**
+ * Describes the message thalweg.v1.DecodedData.
+ * Use `create(DecodedDataSchema)` to create a new message.
+ */
+export const DecodedDataSchema: GenMessage<DecodedData> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 26);
+
+/**
+ * JSON to encode.
+ *
+ * @generated from message thalweg.v1.EncodeValuesRequest
+ */
+export type EncodeValuesRequest = Message<"thalweg.v1.EncodeValuesRequest"> & {
+  /**
+   * The subject.
+   *
+   * @generated from field: string subject = 1;
+   */
+  subject: string;
+
+  /**
+   * The version's number. Absent or -1: the latest one.
+   *
+   * @generated from field: optional int32 version = 2;
+   */
+  version?: number | undefined;
+
+  /**
+   * For Protobuf: the name of the message, with or without its package. Empty: the first message of the file.
+   *
+   * @generated from field: string message = 3;
+   */
+  message: string;
+
+  /**
+   * One JSON text for each key or value.
+   *
+   * @generated from field: repeated bytes json = 4;
+   */
+  json: Uint8Array[];
+};
+
+/**
+ * Describes the message thalweg.v1.EncodeValuesRequest.
+ * Use `create(EncodeValuesRequestSchema)` to create a new message.
+ */
+export const EncodeValuesRequestSchema: GenMessage<EncodeValuesRequest> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 27);
+
+/**
+ * The first texts of the request, encoded. Ask again for the others, with `version`.
+ *
+ * @generated from message thalweg.v1.EncodeValuesResponse
+ */
+export type EncodeValuesResponse = Message<"thalweg.v1.EncodeValuesResponse"> & {
+  /**
+   * At least one key or value, and more up to about 2 MiB. Each begins with the schema's id.
+   *
+   * @generated from field: repeated bytes values = 1;
+   */
+  values: Uint8Array[];
+
+  /**
+   * The schema's id.
+   *
+   * @generated from field: int32 id = 2;
+   */
+  id: number;
+
+  /**
+   * The number of the version that was used.
+   *
+   * @generated from field: int32 version = 3;
+   */
+  version: number;
+};
+
+/**
+ * Describes the message thalweg.v1.EncodeValuesResponse.
+ * Use `create(EncodeValuesResponseSchema)` to create a new message.
+ */
+export const EncodeValuesResponseSchema: GenMessage<EncodeValuesResponse> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_schema, 28);
 
 /**
  * The language of a schema.
@@ -1077,6 +1312,27 @@ export const SchemaService: GenService<{
     methodKind: "unary";
     input: typeof ConfigureSubjectRequestSchema;
     output: typeof ConfigureSubjectResponseSchema;
+  },
+  /**
+   * Turns the keys and values of records into JSON, with the schemas that they name.
+   *
+   * @generated from rpc thalweg.v1.SchemaService.DecodeRecords
+   */
+  decodeRecords: {
+    methodKind: "unary";
+    input: typeof DecodeRecordsRequestSchema;
+    output: typeof DecodeRecordsResponseSchema;
+  },
+  /**
+   * Turns JSON into keys or values that name a schema of a subject.
+   * Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+   *
+   * @generated from rpc thalweg.v1.SchemaService.EncodeValues
+   */
+  encodeValues: {
+    methodKind: "unary";
+    input: typeof EncodeValuesRequestSchema;
+    output: typeof EncodeValuesResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_thalweg_v1_schema, 0);

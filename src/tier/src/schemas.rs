@@ -1,0 +1,71 @@
+//! [`SavedCopy`]: a copy of the schema registry. This crate does not read its content.
+
+use crate::TierError;
+use crate::encoding::{get_checked, put_checked};
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::ObjectStore;
+use object_store::path::Path;
+use thalweg_core::{Timestamp, TopicId};
+
+/// Names one copy in the store.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SavedCopy {
+    /// The key of its object.
+    pub key: Path,
+    /// The id of the registry's topic. A cluster has a second one only if it has lost the first.
+    pub registry: TopicId,
+    checksum: u32,
+}
+
+fn folder(owner: &str) -> Path {
+    Path::from_iter([owner, "schemas"])
+}
+
+impl SavedCopy {
+    /// The copies of a cluster, oldest first.
+    pub async fn list(store: &dyn ObjectStore, owner: &str) -> Result<Vec<SavedCopy>, TierError> {
+        let folder = folder(owner);
+        let listed =
+            store.list(Some(&folder)).try_filter_map(async |object| Ok(SavedCopy::named(object.location)));
+        let mut copies: Vec<_> =
+            listed.try_collect().await.map_err(|error| TierError::of_list(&folder, error))?;
+        copies.sort_unstable();
+        Ok(copies)
+    }
+
+    fn named(key: Path) -> Option<SavedCopy> {
+        let [_, registry, checksum] = Vec::from_iter(key.filename()?.split('-'))[..] else { return None };
+        Some(SavedCopy {
+            registry: registry.parse().ok()?,
+            checksum: u32::from_str_radix(checksum, 16).ok()?,
+            key,
+        })
+    }
+
+    /// Whether the copy has this content.
+    pub fn has(&self, content: &[u8]) -> bool {
+        self.checksum == crc32c::crc32c(content)
+    }
+
+    /// Writes a copy under a new key.
+    pub async fn store(
+        store: &dyn ObjectStore,
+        owner: &str,
+        (now, registry): (Timestamp, TopicId),
+        content: Vec<u8>,
+    ) -> Result<(), TierError> {
+        let name = format!("{:020}-{registry}-{:08x}", now.as_millis().max(0), crc32c::crc32c(&content));
+        put_checked(store, &folder(owner).join(name), content).await
+    }
+
+    /// Reads the content.
+    pub async fn load(&self, store: &dyn ObjectStore) -> Result<Bytes, TierError> {
+        get_checked(store, &self.key, Some).await
+    }
+
+    /// Deletes copies.
+    pub async fn delete(store: &dyn ObjectStore, copies: Vec<SavedCopy>) -> Result<(), TierError> {
+        crate::delete(store, copies.into_iter().map(|copy| copy.key).collect()).await
+    }
+}
