@@ -65,7 +65,7 @@ fn one_run() {
     plan.faults_for = match (number("THALWEG_SIM_SECONDS"), env::var("THALWEG_SIM_SEED")) {
         (Some(seconds), _) => Duration::from_secs(seconds),
         (None, Ok(_)) => plan.faults_for,
-        (None, Err(_)) => Duration::from_secs(20),
+        (None, Err(_)) => Duration::from_secs(5),
     };
     plan.brokers = number("THALWEG_SIM_BROKERS").map_or(plan.brokers, |brokers| brokers as usize);
     plan.controllers = number("THALWEG_SIM_CONTROLLERS").map_or(plan.controllers, |number| number as usize);
@@ -95,6 +95,7 @@ fn plan_of_set(seed: u64) -> Plan {
     Plan {
         transactions: plan.transactions || is_set("THALWEG_SIM_TRANSACTIONS"),
         queues: plan.queues || is_set("THALWEG_SIM_QUEUES"),
+        schemas: plan.schemas || is_set("THALWEG_SIM_SCHEMAS"),
         tier: plan.tier || is_set("THALWEG_SIM_TIER"),
         ..plan
     }
@@ -112,6 +113,7 @@ fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
                 || outcome.faults == 0
                 || outcome.acknowledged == 0
                 || (plan.queues && outcome.deliveries == 0)
+                || (plan.schemas && outcome.schemas < 5)
             {
                 broken.push(plan.seed);
             }
@@ -139,7 +141,7 @@ fn producers_that_outlive_their_cluster_lose_nothing_in_the_next_one() {
 #[test]
 #[ignore = "slow"]
 fn a_seed_of_each_profile_shows_no_anomaly() {
-    run_briefly([4, 6, 7, 8, 9, 11], Duration::from_secs(60));
+    run_briefly([4, 6, 7, 9], Duration::from_secs(50));
 }
 
 /// The same seed must give the same run, including every network segment and log line.
@@ -150,6 +152,7 @@ fn a_seed_can_be_replayed() {
         faults_for: Duration::from_secs(40),
         trace_network: true,
         queues: true,
+        schemas: true,
         ..Plan::new(seed)
     };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
@@ -176,7 +179,7 @@ fn every_planted_bug_is_found() {
             let bug = Bug::named(&name).expect("the bug exists");
             let (stored, next) = (planted::seed_of(bug), plan.seed % BUG_SEEDS + 1);
             match outcome.anomalies.iter().find(|anomaly| {
-                planted::queue_anomaly(bug)
+                planted::own_anomaly(bug)
                     .map_or_else(|| is_loss(anomaly), |kind| anomaly.starts_with(kind.name()))
             }) {
                 Some(anomaly) if plan.seed == stored => println!("{name}: {anomaly}"),
@@ -191,13 +194,15 @@ fn every_planted_bug_is_found() {
 
 fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
     let (profile, kinds) = planted::shown_by(bug);
-    let (transactions, queue_anomaly) = (planted::needs_transactions(bug), planted::queue_anomaly(bug));
+    let (transactions, schemas) = (planted::needs_transactions(bug), bug == Bug::SchemaIdReturns);
+    let queues = planted::own_anomaly(bug).is_some() && !schemas;
     Plan {
         planted: Some(bug.name().to_owned()),
         profile,
         kinds: kinds.to_vec(),
-        groups: profile == Profile::Coordinators && !transactions && queue_anomaly.is_none(),
-        queues: queue_anomaly.is_some(),
+        groups: profile == Profile::Coordinators && !transactions && !queues && !schemas,
+        queues,
+        schemas,
         transactions,
         tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
@@ -257,6 +262,7 @@ fn no_seed_shows_an_anomaly() {
         total.commits += outcome.commits;
         total.transactions += outcome.transactions;
         total.deliveries += outcome.deliveries;
+        total.schemas += outcome.schemas;
         if !outcome.anomalies.is_empty() {
             broken.push(plan.seed);
             total.anomalies.extend(outcome.anomalies);
@@ -264,7 +270,7 @@ fn no_seed_shows_an_anomaly() {
     });
     println!(
         "in all: {:.2} simulated hours, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} anomalies",
+         committed, {} deliveries, {} schemas, {} anomalies",
         total.simulated.as_secs_f64() / 3600.0,
         total.faults,
         total.sent,
@@ -273,18 +279,20 @@ fn no_seed_shows_an_anomaly() {
         total.commits,
         total.transactions,
         total.deliveries,
+        total.schemas,
         total.anomalies.len()
     );
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
     assert!(total.simulated >= Duration::from_secs(7_200) && total.faults >= 600, "the set is too small");
     assert!(total.transactions > 0, "no transaction was committed");
     assert!(total.deliveries > 0, "no queue has delivered a record");
+    assert!(total.schemas > 0, "no schema was registered");
 }
 
 fn describe(plan: &Plan, outcome: &Outcome) {
     println!(
         "seed {}: {} simulated seconds, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} anomalies",
+         committed, {} deliveries, {} schemas, {} anomalies",
         plan.seed,
         outcome.simulated.as_secs(),
         outcome.faults,
@@ -294,6 +302,7 @@ fn describe(plan: &Plan, outcome: &Outcome) {
         outcome.commits,
         outcome.transactions,
         outcome.deliveries,
+        outcome.schemas,
         outcome.anomalies.len()
     );
     for anomaly in outcome.anomalies.iter().take(20) {

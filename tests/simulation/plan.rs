@@ -75,6 +75,8 @@ pub struct Plan {
     pub transactions: bool,
     /// Whether there are coordinators and queues.
     pub queues: bool,
+    /// Whether there are coordinators and schemas.
+    pub schemas: bool,
     /// Whether there are clients with Kafka's protocol.
     pub kafka: bool,
     /// Whether the topics keep their old records in an object store.
@@ -101,6 +103,7 @@ impl Plan {
             groups: true,
             transactions: true,
             queues: false,
+            schemas: false,
             kafka: false,
             tier: false,
             planted: None,
@@ -125,7 +128,8 @@ impl Plan {
         let kafka = matches!(seed % 5, 2 | 4);
         let tier = matches!(seed % 7, 1 | 2 | 4);
         let queues = seed % 11 < 6;
-        Plan { profile, kinds, groups, transactions, queues, kafka, tier, ..Plan::new(seed) }
+        let schemas = !matches!(seed % 13, 0 | 5 | 6 | 9 | 10);
+        Plan { profile, kinds, groups, transactions, queues, schemas, kafka, tier, ..Plan::new(seed) }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -157,6 +161,7 @@ impl Plan {
             groups,
             transactions,
             queues,
+            schemas,
             kafka,
             tier,
             planted,
@@ -166,7 +171,7 @@ impl Plan {
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "queues": queues, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
+            "queues": queues, "schemas": schemas, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -188,6 +193,7 @@ impl Plan {
             groups: value["groups"].as_bool()?,
             transactions: value["transactions"].as_bool()?,
             queues: value["queues"].as_bool()?,
+            schemas: value["schemas"].as_bool()?,
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
@@ -215,6 +221,8 @@ pub struct Outcome {
     pub transactions: u64,
     /// Number of deliveries by queues.
     pub deliveries: u64,
+    /// Number of ids that registrations of schemas have answered.
+    pub schemas: u64,
     /// Anomalies, one sentence each.
     pub anomalies: Vec<String>,
     /// Hash of all events.
@@ -235,13 +243,14 @@ impl Outcome {
             commits,
             transactions,
             deliveries,
+            schemas,
             anomalies,
             digest,
             events,
         } = self;
         json!({
             "simulated": simulated.as_millis() as u64, "faults": faults, "sent": sent, "acknowledged": acknowledged,
-            "read": read, "commits": commits, "transactions": transactions, "deliveries": deliveries,
+            "read": read, "commits": commits, "transactions": transactions, "deliveries": deliveries, "schemas": schemas,
             "anomalies": anomalies, "digest": digest, "events": events,
         })
         .to_string()
@@ -260,6 +269,7 @@ impl Outcome {
             commits: number("commits")?,
             transactions: number("transactions")?,
             deliveries: number("deliveries")?,
+            schemas: number("schemas")?,
             anomalies: value["anomalies"]
                 .as_array()?
                 .iter()

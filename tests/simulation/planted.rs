@@ -44,6 +44,7 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         | Bug::QueueSettlesInMemory
         | Bug::QueueForgetsLocks
         | Bug::QueueRetryFreesKey
+        | Bug::SchemaIdReturns
         | Bug::MarkerBeforeDecision
         | Bug::RepeatedCommitEndsNext => (Profile::Coordinators, &[]),
         Bug::WriteWithoutJoining
@@ -84,13 +85,14 @@ pub fn needs_transactions(bug: Bug) -> bool {
     )
 }
 
-/// Returns the anomaly that a bug of queues must cause.
-pub fn queue_anomaly(bug: Bug) -> Option<Kind> {
+/// Returns the anomaly that a bug of queues or schemas must cause.
+pub fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
         Bug::QueueForgetsExpired => Some(Kind::Undelivered),
         Bug::QueueSettlesInMemory => Some(Kind::DeliveredAfterAcceptance),
         Bug::QueueForgetsLocks => Some(Kind::LockedTwice),
         Bug::QueueRetryFreesKey => Some(Kind::OutOfKeyOrder),
+        Bug::SchemaIdReturns => Some(Kind::IdGivenTwice),
         _ => None,
     }
 }

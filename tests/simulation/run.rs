@@ -9,6 +9,7 @@ use crate::plan::{Outcome, Plan, Profile};
 use crate::run_state::{Phase, RunState};
 use crate::trace::{self, Detail, Listener};
 use crate::{determinism, planted};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -139,9 +140,10 @@ fn drive(plan: &Plan) -> Outcome {
     let history = run_state.history.borrow();
     let transactions = run_state.transactions.borrow();
     trace::add(&format!(
-        "{history:?}{:?}{transactions:?}{:?}",
+        "{history:?}{:?}{transactions:?}{:?}{:?}",
         run_state.lives.borrow(),
-        run_state.queues.borrow()
+        run_state.queues.borrow(),
+        run_state.schemas.borrow()
     ));
     let (digest, events) = trace::digest();
     let acknowledged = |send: &&crate::checker::Send| matches!(send.outcome, SendOutcome::Ok { .. });
@@ -156,6 +158,7 @@ fn drive(plan: &Plan) -> Outcome {
         commits: history.groups.commits.iter().filter(|commit| commit.acked.is_some()).count() as u64,
         transactions: transactions.commits() as u64,
         deliveries: run_state.queues.borrow().deliveries.len() as u64,
+        schemas: BTreeSet::from_iter(&run_state.schemas.borrow().named).len() as u64,
         anomalies,
         digest,
         events,

@@ -121,6 +121,8 @@ pub struct RunState {
     pub transactions: RefCell<Transactions>,
     /// The events of queues.
     pub queues: RefCell<Queues>,
+    /// The events of the schema registry.
+    pub schemas: RefCell<checker::Schemas>,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
@@ -152,6 +154,7 @@ impl RunState {
             lives: RefCell::default(),
             transactions: RefCell::default(),
             queues: RefCell::default(),
+            schemas: RefCell::default(),
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),
@@ -226,6 +229,7 @@ impl RunState {
         found.extend(self.lives.borrow().check(reading_on));
         found.extend(self.transactions.borrow().check());
         found.extend(self.queues.borrow().check());
+        found.extend(self.schemas.borrow().check());
         found.extend(self.rights.borrow().iter().cloned());
         found
     }

@@ -56,6 +56,10 @@ pub enum Kind {
     TornTransaction,
     /// Two committed transactions have processed the same record.
     CopiedTwice,
+    /// One id has named two schemas.
+    IdGivenTwice,
+    /// A topic with validation has accepted an invalid record, or refused a valid one.
+    WrongValidation,
     /// A broker let a client read without the right.
     ForbiddenRead,
     /// A broker let a client write without the right.
@@ -94,6 +98,8 @@ impl Kind {
             Kind::HangingTransaction => "hanging-transaction",
             Kind::TornTransaction => "torn-transaction",
             Kind::CopiedTwice => "copied-twice",
+            Kind::IdGivenTwice => "id-given-twice",
+            Kind::WrongValidation => "wrong-validation",
             Kind::ForbiddenRead => "forbidden-read",
             Kind::ForbiddenWrite => "forbidden-write",
             Kind::RefusedRight => "refused-right",

@@ -14,6 +14,7 @@ mod groups;
 mod history;
 mod lives;
 mod queues;
+mod schemas;
 mod side;
 #[cfg(test)]
 mod tests;
@@ -28,5 +29,6 @@ pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};
 pub use queues::{Delivered, Queued, Queues};
+pub use schemas::Schemas;
 pub use side::SideReading;
 pub use transactions::{TransactionId, Transactions, WriteId};

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::BrokerEpoch;
 use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_log::storage::SimStorage;
 use thalweg_raft::MemDisk;
@@ -95,7 +95,9 @@ impl Cluster {
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name, NodeKind::Broker);
         }
-        for id in 1..=if plan.groups || plan.transactions || plan.queues { COORDINATORS } else { 0 } {
+        for id in
+            1..=if plan.groups || plan.transactions || plan.queues || plan.schemas { COORDINATORS } else { 0 }
+        {
             let name = format!("coordinator-{id}");
             let node = CoordinatorNode::new(id, name.clone(), endpoints.clone());
             sim.host(name.as_str(), move || node.clone().run());
@@ -119,6 +121,7 @@ impl Cluster {
                 groups: plan.groups,
                 transactions: plan.transactions,
                 queues: plan.queues,
+                schemas: plan.schemas,
                 recreated_topic: plan.recreates_topics(),
                 kafka: plan
                     .kafka
@@ -242,8 +245,9 @@ impl Cluster {
             let image = running.metadata.snapshot();
             let is_in_sync =
                 |topic: &TopicImage| topic.partitions.iter().all(|one| one.isr.len() == one.replicas.len());
-            let internal =
-                [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().filter_map(|topic| image.topic(topic));
+            let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC]
+                .into_iter()
+                .filter_map(|topic| image.topic(topic));
             self.topics.iter().all(|topic| image.topic(topic.name).is_some_and(|topic| is_in_sync(topic)))
                 && internal.into_iter().all(|topic| is_in_sync(topic))
         })
@@ -282,6 +286,7 @@ struct Work {
     groups: bool,
     transactions: bool,
     queues: bool,
+    schemas: bool,
     /// Whether a topic is deleted and created again.
     recreated_topic: bool,
     /// Whether controllers are lost or restored.
@@ -300,6 +305,7 @@ impl Work {
             groups,
             transactions,
             queues,
+            schemas,
             recreated_topic,
             restores,
             kafka,
@@ -311,6 +317,9 @@ impl Work {
             workload::create_topics(&run_state, &bootstrap, brokers, transactions).await;
             if queues {
                 workload::queue::create(&run_state, &bootstrap, extras).await;
+            }
+            if schemas {
+                workload::schemas::create(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Faults);
         }
@@ -325,6 +334,13 @@ impl Work {
             workload::queue::start(&run_state, &bootstrap, kafka.as_deref(), extras, index);
         }
         let mut others = Vec::new();
+        if schemas {
+            others.push(tokio::task::spawn_local(workload::schemas::work(
+                Rc::clone(&run_state),
+                bootstrap.clone(),
+                index,
+            )));
+        }
         if first {
             let view = if transactions { View::Uncommitted } else { View::Plain };
             others.push(tokio::task::spawn_local(workload::search(
@@ -386,6 +402,9 @@ impl Work {
             }
             if transactions {
                 workload::transactions::drain(&run_state, &bootstrap).await;
+            }
+            if schemas {
+                workload::schemas::drain(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Settle);
             if groups {

@@ -16,6 +16,7 @@ use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
+use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -66,6 +67,11 @@ impl Api {
     /// Returns the queue service of the current broker.
     pub fn queues(&self) -> QueueServiceClient<KnownChannel> {
         QueueServiceClient::new(self.channel())
+    }
+
+    /// Returns the schema service of the current broker.
+    pub fn schemas(&self) -> SchemaServiceClient<KnownChannel> {
+        SchemaServiceClient::new(self.channel())
     }
 
     /// Returns the admin service of the current broker.

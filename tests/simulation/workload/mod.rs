@@ -12,6 +12,7 @@ pub mod read;
 pub mod recreated_topic;
 pub mod replaced;
 pub mod rights;
+pub mod schemas;
 mod search;
 pub mod transactions;
 

@@ -1,0 +1,146 @@
+//! Registers, reads and deletes schemas, and writes records that a topic validates.
+
+use super::api::{Api, deadline};
+use crate::checker::Value;
+use crate::run_state::{Phase, RunState};
+use std::rc::Rc;
+use std::time::Duration;
+use thalweg_core::ErrorCode;
+use thalweg_proto::{ApiError, v1};
+use tokio::time::sleep;
+
+/// The topic with validation.
+pub const TYPED: &str = "typed";
+/// Its subject comes first.
+const SUBJECTS: [&str; 3] = ["typed-value", "one", "other"];
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Sends a request to a service of the current broker.
+macro_rules! call {
+    ($api:expr, $service:ident.$method:ident($request:expr)) => {
+        $api.within(Duration::ZERO, $api.$service().$method(deadline($request))).await
+    };
+}
+
+/// Creates the registry and the topic. Retries until both exist.
+pub async fn create(run_state: &RunState, bootstrap: &[String]) {
+    let api = Api::new(bootstrap, 0);
+    while register(run_state, &api, SUBJECTS[0]).await.is_err() {
+        sleep(PAUSE).await;
+    }
+    let topic = v1::NewTopic {
+        name: TYPED.to_owned(),
+        configs: [("value.schema.validation".to_owned(), "full".to_owned())].into(),
+        ..Default::default()
+    };
+    while run_state.phase() == Phase::Setup {
+        match call!(
+            api,
+            admin
+                .create_topics(v1::CreateTopicsRequest { topics: vec![topic.clone()], ..Default::default() })
+        ) {
+            Err(error) if error.code != ErrorCode::TopicAlreadyExists => sleep(PAUSE).await,
+            _ => return,
+        }
+    }
+}
+
+/// Works until the run must finish. Each step goes to the next broker.
+pub async fn work(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
+    let (mut dice, api) = (run_state.dice(), Api::new(&bootstrap, index));
+    run_state.reached(Phase::Faults).await;
+    while run_state.phase() < Phase::Finish {
+        sleep(dice.time(PAUSE, 8 * PAUSE)).await;
+        let subject = *dice.pick(&SUBJECTS);
+        if let Ok((version, schema)) = register(&run_state, &api, subject).await {
+            api.turn();
+            let _ = read(&run_state, &api, (version.id, schema)).await;
+            if subject == SUBJECTS[0] {
+                write(&run_state, &api, (version.id, schema), dice.chance(60)).await;
+            }
+            if dice.chance(50) {
+                api.turn();
+                run_state.schemas.borrow_mut().deleted.insert(schema);
+                for permanent in [false, true].into_iter().take(dice.between(1, 3) as usize) {
+                    let (subject, version) = (subject.to_owned(), Some(version.version));
+                    let _ = call!(
+                        api,
+                        schemas.delete_schema_versions(v1::DeleteSchemaVersionsRequest {
+                            subject,
+                            version,
+                            permanent
+                        })
+                    );
+                }
+            }
+        }
+        let earlier = *dice.pick(&run_state.schemas.borrow().named);
+        let _ = read(&run_state, &api, earlier).await;
+    }
+}
+
+/// Reads all schemas that were not deleted, and registers one more. Retries until that succeeds.
+pub async fn drain(run_state: &RunState, bootstrap: &[String]) {
+    let api = Api::new(bootstrap, 0);
+    while register(run_state, &api, SUBJECTS[1]).await.is_err() {
+        sleep(PAUSE).await;
+    }
+    let all = std::collections::BTreeSet::from_iter(run_state.schemas.borrow().named.iter().copied());
+    for named in all {
+        api.turn();
+        while read(run_state, &api, named).await.is_err() {
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Registers a schema that was never sent before. All are compatible.
+async fn register(
+    run_state: &RunState,
+    api: &Api,
+    subject: &str,
+) -> Result<(v1::SchemaVersion, Value), ApiError> {
+    let value = run_state.value();
+    let schema =
+        v1::Schema { text: format!(r#"{{"type":"string","value":{}}}"#, value.0), ..Default::default() };
+    let request =
+        v1::RegisterSchemaRequest { subject: subject.to_owned(), schema: Some(schema), ..Default::default() };
+    let version = call!(api, schemas.register_schema(request))?.version.expect("the answer has a version");
+    run_state.schemas.borrow_mut().named.push((version.id, value));
+    Ok((version, value))
+}
+
+/// Reads a schema whose id was answered before.
+async fn read(run_state: &RunState, api: &Api, (id, schema): (i32, Value)) -> Result<(), ApiError> {
+    let answer = call!(api, schemas.get_schema(v1::GetSchemaRequest { id, ..Default::default() }));
+    let mut history = run_state.schemas.borrow_mut();
+    match answer {
+        Ok(found) => {
+            let text: serde_json::Value =
+                serde_json::from_str(&found.schema.unwrap_or_default().text).unwrap_or_default();
+            history.named.push((id, Value(text["value"].as_u64().unwrap_or(u64::MAX))));
+        }
+        Err(error) if error.code != ErrorCode::UnknownSchema => return Err(error),
+        Err(_) if history.deleted.contains(&schema) => {}
+        Err(_) => history.missed.push((id, schema)),
+    }
+    Ok(())
+}
+
+/// Writes a string of one byte, or one that is cut off.
+async fn write(run_state: &RunState, api: &Api, (id, schema): (i32, Value), is_valid: bool) {
+    let value = [&[0][..], &id.to_be_bytes(), if is_valid { b"\x02a" } else { b"\x02" }].concat();
+    let records = vec![v1::Record { value: Some(value.into()), ..Default::default() }];
+    let payload = Some(v1::produce_request::Payload::Records(v1::RecordSet { records }));
+    let is_accepted = match call!(
+        api,
+        producer.produce(v1::ProduceRequest { topic: TYPED.to_owned(), payload, ..Default::default() })
+    ) {
+        // A topic that is restored from its data alone has no settings.
+        Ok(_) if run_state.sets_aside.get() => return,
+        Ok(_) => true,
+        Err(error) if error.code == ErrorCode::InvalidRecord => false,
+        Err(_) => return,
+    };
+    run_state.schemas.borrow_mut().validated.push((schema, is_valid, is_accepted));
+}
