@@ -14,13 +14,22 @@ mkdir -p target
 times=$PWD/target/step-times.txt
 : > "$times"
 
-# Runs a command as a step with a name, and records its time.
+# Sets `used` to the seconds of processor time of this shell's children that have ended.
+measure() {
+    local fields
+    read -r -a fields < "/proc/$BASHPID/stat"
+    used=$(((fields[15] + fields[16]) / 100))
+}
+
+# Runs a command as a step with a name, and records its time and its processor time.
 step() {
-    local name=$1 began=$SECONDS
+    measure
+    local name=$1 began=$SECONDS used_before=$used
     shift
     printf '\n=== %s (after %s s)\n' "$name" "$began"
     "$@"
-    printf '%5s s  %s\n' $((SECONDS - began)) "$name" >> "$times"
+    measure
+    printf '%5s s %5s s  %s\n' $((SECONDS - began)) $((used - used_before)) "$name" >> "$times"
 }
 
 # The process id of each function that runs in the background.
@@ -51,9 +60,10 @@ end_all() {
         kill -- -"${running[$name]}" 2> /dev/null || true
         cat "target/$name.log"
     done
-    printf '\n=== times\n'
+    printf '\n=== times, and processor times\n'
     cat "$times"
-    printf '%5s s  in all\n' "$SECONDS"
+    measure
+    printf '%5s s %5s s  in all\n' "$SECONDS" "$used"
 }
 trap end_all EXIT
 
