@@ -68,6 +68,8 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(self.client.decode(make_record(data)), [{"id": "ü"}])
             self.assertRaises(thalweg.InvalidRecord, self.client.decode, make_record(data[:-2]))
             self.assertRaisesRegex(thalweg.InvalidRecord, r"\.id", self.client.encode, subject, [{"id": 5}])
+        with self.assertRaisesRegex(thalweg.InvalidRecord, "typo"):
+            self.client.encode(uuid.uuid4().hex, {"id": "", "typo": 1}, Schema("avro", WITH_REFERENCE["avro"][1]))
         data = self.client.encode(self.subject, b"abc", Schema("avro", '"bytes"'))
         self.assertEqual((data[5:], self.client.decode(make_record(data))), (b"abc", b"abc"))
 

@@ -36,7 +36,7 @@ export async function avro(text: string, references: References): Promise<[Encod
     throw new Error(`${["value", ...path].join(".")} must be ${expected}`);
   };
   const encode: Encode = (value) => {
-    type.isValid(value, { errorHook });
+    type.isValid(value, { errorHook, noUndeclaredFields: true });
     return isBare ? (value as Buffer) : type.toBuffer(value);
   };
   return [encode, (payload) => (isBare ? payload : type.fromBuffer(payload))];

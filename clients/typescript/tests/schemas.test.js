@@ -53,6 +53,8 @@ test("values are checked, and read with references", async () => {
     await assert.rejects(decode(data.subarray(0, -1)), { code: "INVALID_RECORD" });
     await assert.rejects(client.encode(subject, [{ id: 5 }]), /INVALID_RECORD.*0.id must be/);
   }
+  const avro = { format: "avro", text: JSON.stringify(record) };
+  await assert.rejects(client.encode(randomUUID(), { id: "", typo: 1 }, avro), { code: "INVALID_RECORD" });
   const data = await client.encode(randomUUID(), Buffer.from("abc"), { format: "avro", text: '"bytes"' });
   assert.equal(`${data.subarray(5)} ${await decode(data)}`, "abc abc");
 });

@@ -80,7 +80,7 @@ impl CliError {
                 Some(format!("raise the limit: thalweg topic alter {topic} --config max.message.bytes=BYTES"))
             }
             ErrorCode::InvalidRecord => {
-                Some(format!("the topic validates records; write JSON with its schema: thalweg produce {topic} --encode"))
+                Some(format!("the topic validates records against the subjects {topic}-value and {topic}-key; thalweg produce writes JSON for them with --encode and --encode-key"))
             }
             ErrorCode::IncompatibleFeatureLevel => {
                 Some("see which processes are too old, and raise the level: thalweg cluster features".to_owned())

@@ -51,9 +51,9 @@ impl Encoding {
         Ok(Encoding([if_wanted(query.flag("encode_key")?, key)?, if_wanted(query.flag("encode")?, value)?]))
     }
 
-    /// Whether the values are encoded.
-    pub(crate) fn is_for_values(&self) -> bool {
-        self.0[1].is_some()
+    /// Whether the keys and the values are encoded.
+    pub(crate) fn parts(&self) -> [bool; 2] {
+        self.0.each_ref().map(Option::is_some)
     }
 
     /// Replaces the JSON in the records with its encoding.

@@ -80,7 +80,7 @@ impl Options {
         let encoding = Encoding::parse(&mut query)?;
         let options = Options {
             input: input.unwrap_or(if has_values { Input::Values } else { Input::Body }),
-            may_be_export: has_lines && input.is_none() && !encoding.is_for_values(),
+            may_be_export: has_lines && input.is_none(),
             key: query.bytes("key")?,
             headers,
             trace_context: record_headers::trace_context(request),
@@ -93,7 +93,11 @@ impl Options {
 
     /// The form of the body, and the number of its records. It needs no memory for them.
     fn count(&self, body: &[u8]) -> Result<(Input, usize), HttpError> {
-        let input = if self.may_be_export && Input::is_export(body) { Input::Json } else { self.input };
+        // JSON for a schema may have the fields of a record by chance.
+        let has_all_fields =
+            || thalweg_json::is_export(body.split(|byte| *byte == b'\n').next().unwrap_or(body));
+        let is_export = || if self.encoding.parts()[1] { has_all_fields() } else { Input::is_export(body) };
+        let input = if self.may_be_export && is_export() { Input::Json } else { self.input };
         let mut count = 0;
         input.split(body, |_| {
             count += 1;
@@ -126,7 +130,7 @@ impl Options {
                 return Ok(());
             }
             let (mut record, partition) = match input {
-                Input::Json => exported(bytes)?,
+                Input::Json => exported(bytes, self.encoding.parts())?,
                 _ => (v1::Record { value: Some(body.slice_ref(bytes)), ..Default::default() }, None),
             };
             headers += record.headers.len();
@@ -147,8 +151,15 @@ fn too_many(limit: String) -> HttpError {
     HttpError::refused(StatusCode::PAYLOAD_TOO_LARGE, message, "send fewer at once")
 }
 
-fn exported(line: &[u8]) -> Result<Line, String> {
+fn exported(line: &[u8], is_encoded: [bool; 2]) -> Result<Line, String> {
     let exported = thalweg_json::parse(line)?;
+    if let Some(part) = (0..2).find(|part| exported.is_decoded[*part] && !is_encoded[*part]) {
+        return Err([
+            "its key is decoded, so it needs encode_key",
+            "its value is decoded, so it needs encode",
+        ][part]
+            .to_owned());
+    }
     let record = v1::Record {
         key: exported.key.map(Bytes::from),
         value: exported.value.map(Bytes::from),

@@ -8,6 +8,8 @@ use thalweg_core::Timestamp;
 
 /// The fields of an exported record.
 const FIELDS: [&str; 7] = ["headers", "key", "offset", "partition", "timestamp", "topic", "value"];
+/// The fields that only a decoded record has.
+const OF_DECODING: [&str; 4] = ["key_schema_id", "key_problem", "value_schema_id", "value_problem"];
 /// The most headers of a record.
 const MAX_HEADERS: usize = 500_000;
 
@@ -27,6 +29,8 @@ pub struct Exported {
     pub timestamp: Option<Timestamp>,
     /// The partition that the record was in, if the line names it.
     pub partition: Option<i32>,
+    /// Whether the key and the value are the JSON of decoded data. They must then be encoded again.
+    pub is_decoded: [bool; 2],
 }
 
 /// Returns whether a line is certainly an exported record: it has all fields, as they are printed, and no others.
@@ -35,27 +39,29 @@ pub fn is_export(line: &[u8]) -> bool {
     if !line.trim_ascii_start().starts_with(b"{") {
         return false;
     }
-    let Ok([Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)]) =
-        fields(line)
+    let Ok((
+        [Some(_), Some(key), Some(offset), Some(partition), Some(timestamp), Some(topic), Some(value)],
+        is_decoded,
+    )) = fields(line)
     else {
         return false;
     };
     let are_bytes = |json: &str| json == "null" || json.starts_with('"') || base64_text(json).is_some();
     [offset, partition, timestamp].iter().all(|number| number.parse::<i64>().is_ok())
         && topic.starts_with('"')
-        && [key, value].into_iter().all(are_bytes)
+        && [key, value].into_iter().zip(is_decoded).all(|(json, is_decoded)| is_decoded || are_bytes(json))
         && parse(line).is_ok()
 }
 
 /// Returns whether a line is meant as a record: it has `value`, and no unknown field. A number or a Boolean as the value
 /// is more likely a measurement.
 pub fn is_record(line: &[u8]) -> bool {
-    matches!(fields(line), Ok([.., Some(value)]) if value.starts_with(['"', '{', '[', 'n']))
+    matches!(fields(line), Ok(([.., Some(value)], [_, is_decoded])) if is_decoded || value.starts_with(['"', '{', '[', 'n']))
 }
 
 /// Parses a line. Only `value` is required.
 pub fn parse(line: &[u8]) -> Result<Exported, String> {
-    let [headers, key, _, partition, timestamp, _, value] = fields(line)?;
+    let ([headers, key, _, partition, timestamp, _, value], is_decoded) = fields(line)?;
     let value = value.ok_or("\"value\" is missing; write null for a record without a value")?;
     let [headers, partition, timestamp] =
         [headers, partition, timestamp].map(|field| field.filter(|json| *json != "null"));
@@ -65,24 +71,40 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
         let number = number.parse().ok().filter(|number| *number >= 0);
         number.ok_or("\"partition\" is not the number of a partition")
     });
+    let data =
+        |name, json: &str, is_decoded| if is_decoded { Ok(Some(json.into())) } else { bytes(name, json) };
+    let mut headers = headers.map_or(Ok(Vec::new()), list_of_headers)?;
+    // The new encoding names its schema itself.
+    for (name, _) in
+        ["__key_schema_id", "__value_schema_id"].iter().zip(is_decoded).filter(|(_, is_decoded)| *is_decoded)
+    {
+        headers.retain(|(key, _)| key != name.as_bytes());
+    }
     Ok(Exported {
         partition: partition.transpose()?,
-        key: bytes("key", key.unwrap_or("null"))?,
-        value: bytes("value", value)?,
-        headers: headers.map_or(Ok(Vec::new()), list_of_headers)?,
+        key: data("key", key.unwrap_or("null"), is_decoded[0])?,
+        value: data("value", value, is_decoded[1])?,
+        headers,
+        is_decoded,
         timestamp: timestamp.transpose()?.filter(|timestamp| *timestamp != Timestamp::NONE),
     })
 }
 
-/// The JSON of each of the [`FIELDS`].
-fn fields(line: &[u8]) -> Result<[Option<&str>; FIELDS.len()], String> {
+/// The JSON of each of the [`FIELDS`], and whether the key and the value are decoded.
+type Fields<'a> = ([Option<&'a str>; FIELDS.len()], [bool; 2]);
+
+fn fields(line: &[u8]) -> Result<Fields<'_>, String> {
     let (line, mut found) = (str::from_utf8(line).or(Err("it is not UTF-8"))?, [None; FIELDS.len()]);
+    let mut has = [false; OF_DECODING.len()];
     walk::fields(line, |name, json| {
         let unknown = || format!("unknown field \"{name}\"; the known fields are {}", FIELDS.join(", "));
-        found[FIELDS.iter().position(|known| *known == name).ok_or_else(unknown)?] = Some(json);
+        match OF_DECODING.iter().position(|known| *known == name) {
+            Some(at) => has[at] = true,
+            None => found[FIELDS.iter().position(|known| *known == name).ok_or_else(unknown)?] = Some(json),
+        }
         Ok(())
     })?;
-    Ok(found)
+    Ok((found, [has[0] && !has[1], has[2] && !has[3]]))
 }
 
 fn list_of_headers(list: &str) -> Result<Vec<Header>, String> {

@@ -53,3 +53,19 @@ pub(crate) fn sorted(mut value: Value) -> Value {
     value.sort_all_objects();
     value
 }
+
+/// The strings, the other values and the single signs of JSON, without its white space.
+pub(crate) fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    let mut rest = text.trim_ascii_start();
+    std::iter::from_fn(move || {
+        let is_word = |one: char| one.is_ascii_alphanumeric() || "+-.".contains(one);
+        let len = match rest.chars().next()? {
+            '"' => string_len(rest),
+            first if is_word(first) => rest.find(|one| !is_word(one)).unwrap_or(rest.len()),
+            first => first.len_utf8(),
+        };
+        let (token, after) = rest.split_at(len);
+        rest = after.trim_ascii_start();
+        Some(token)
+    })
+}

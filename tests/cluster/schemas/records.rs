@@ -57,6 +57,19 @@ async fn json_is_encoded_and_each_reader_decodes_and_filters_it() {
         line.contains(&format!(r#""key":"ann","value":{first}"#)) && line.contains(r#""value_schema_id":1"#),
         "{line}"
     );
+    dev.cli(&["topic", "create", "again"]).run().ok();
+    let again =
+        |more: &[&str]| dev.cli(&["produce", "again", "--subject", "t-value"]).args(more).input(&*line).run();
+    again(&[]).refused(&["the key in line 1", "--encode-key"]);
+    again(&["--key-subject", "t-key"]).ok();
+    assert_eq!(
+        decoded(dev.cli(&["-o", "json"]), "again").text().trim(),
+        line.replace(r#""topic":"t""#, r#""topic":"again""#)
+    );
+    assert_eq!(
+        web.call("POST /topics/again/records", &["content-type: application/x-ndjson"], &line).await.status,
+        400
+    );
     let filter = "key=ann AND value.id>2";
     let in_group = [
         "consume",

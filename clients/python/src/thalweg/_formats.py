@@ -36,7 +36,7 @@ def avro(text: str, references: References) -> tuple[Encode, Decode]:
     def encode(value: object) -> bytes:
         # The writer alone accepts some wrong values, such as a text for a boolean.
         fastavro.validate({"value": value}, parsed)
-        fastavro.schemaless_writer(payload := io.BytesIO(), parsed, {"value": value})
+        fastavro.schemaless_writer(payload := io.BytesIO(), parsed, {"value": value}, strict_allow_default=True)
         return payload.getvalue()
 
     return encode, lambda payload: fastavro.schemaless_reader(io.BytesIO(payload), parsed)["value"]

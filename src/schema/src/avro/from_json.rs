@@ -139,7 +139,7 @@ impl<'s> Parser<'_, 's> {
         }
     }
 
-    /// Takes the first branch that fits. The fault is that of the branch that has fitted furthest.
+    /// Takes the first branch that fits, if possible without rounding. The fault is that of the branch that has fitted furthest.
     fn union(&mut self, union: &'s UnionSchema, json: &str, depth: usize) -> Result<Value, Fault> {
         let branches = || (0..).zip(union.variants());
         let named = from_str::<Object<'_>>(json).ok().filter(|object| object.len() == 1);
@@ -148,11 +148,15 @@ impl<'s> Parser<'_, 's> {
             branches().find(|(_, branch)| type_name(branch) == name).map(|branch| (branch, inner.get()))
         });
         let (first, last) = if names_branch(union) { (named, None) } else { (None, named) };
-        let mut furthest = None;
+        let (mut furthest, mut rounded) = (None, None);
         for ((index, branch), json) in
             first.into_iter().chain(branches().map(|branch| (branch, json))).chain(last)
         {
             match self.value(branch, json, depth + 1) {
+                Ok(value) if is_rounded(&value, json) && first.is_none() => {
+                    let is_better = rounded.is_none() || matches!(value, Value::Double(_));
+                    rounded = if is_better { Some(Value::Union(index, Box::new(value))) } else { rounded };
+                }
                 Ok(value) => return Ok(Value::Union(index, Box::new(value))),
                 Err(fault) if self.steps.is_exceeded => return Err(fault),
                 Err(fault) if fault.is_deeper(furthest.as_ref().unwrap_or(&Fault::new(""))) => {
@@ -164,20 +168,38 @@ impl<'s> Parser<'_, 's> {
         let all = || {
             Vec::from_iter(branches().take(8).map(|(_, one)| expected(self.names.resolve(one)))).join(" or ")
         };
-        Err(furthest.unwrap_or_else(|| unexpected(&all(), json)))
+        rounded.ok_or_else(|| furthest.unwrap_or_else(|| unexpected(&all(), json)))
+    }
+}
+
+/// Whether a floating-point number lacks digits of its JSON that another type may keep.
+fn is_rounded(value: &Value, json: &str) -> bool {
+    match value {
+        Value::Float(number) => {
+            json.parse::<f64>().is_ok_and(|given| number.to_string().parse() != Ok(given))
+        }
+        Value::Double(number) => json.parse::<i64>().is_ok() && number.to_string() != json,
+        _ => false,
     }
 }
 
 /// The bytes of a decimal, from a number with or without quotes. `None` if it does not fit.
 fn unscaled(decimal: &DecimalSchema, json: &str) -> Option<Vec<u8>> {
     let number = json.trim_matches('"');
+    let (number, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let (digits, fraction) = (whole.strip_prefix('-').unwrap_or(whole), fraction.trim_end_matches('0'));
-    let zeros = decimal.scale.checked_sub(fraction.len()).filter(|_| decimal.scale <= MAX_DIGITS)?;
-    let is_number = (1..=MAX_DIGITS).contains(&digits.len())
-        && digits.chars().chain(fraction.chars()).all(|one| one.is_ascii_digit());
-    let unscaled: BigInt =
-        is_number.then(|| format!("{whole}{fraction}{}", "0".repeat(zeros)))?.parse().ok()?;
+    let (sign, whole) = whole.strip_prefix('-').map_or(("", whole), |whole| ("-", whole));
+    let digits = format!("{whole}{fraction}");
+    if !(1..=2 * MAX_DIGITS).contains(&digits.len()) || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+        return None;
+    }
+    let kept = digits.trim_end_matches('0');
+    let zeros =
+        (decimal.scale.saturating_add(digits.len() - kept.len()).checked_add_signed(exponent.parse().ok()?))
+            .and_then(|zeros| zeros.checked_sub(fraction.len()))
+            .filter(|zeros| *zeros <= 2 * MAX_DIGITS);
+    let zeros = if kept.is_empty() { 1 } else { zeros? };
+    let unscaled: BigInt = format!("{sign}{kept}{}", "0".repeat(zeros)).parse().ok()?;
     let bytes = unscaled.to_signed_bytes_be();
     let has_room = match &decimal.inner {
         InnerDecimalSchema::Bytes => true,

@@ -155,6 +155,15 @@ fn avro_becomes_json_with_exact_numbers_and_back() {
         (bytes.encode(r#""YWJj""#), bytes.again(r#""AkE=""#)),
         (Ok(framed(b"abc")), r#""AkE=""#.to_owned())
     );
+    let decimal =
+        Topic::of(Avro, r#"{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 5}"#);
+    assert_eq!(
+        ["1e-05", "-1.50E3", "0.0000000", "120e-6"].map(|json| decimal.again(json)),
+        ["0.00001", "-1500.00000", "0.00000", "0.00012"]
+    );
+    let number = Topic::of(Avro, r#"["float", "double", "long"]"#);
+    let exact = [r#"{"float":0.1}"#, r#"{"double":16777217.0}"#, r#"{"long":9007199254740993}"#];
+    assert_eq!(["0.1", "16777217", "9007199254740993"].map(|json| number.again(json)), exact);
     let text = Topic::of(Avro, r#""string""#);
     assert_eq!(["a b", "\"a b\"", "12"].map(|json| text.again(json)), ["\"a b\"", "\"a b\"", "\"12\""]);
 }
@@ -213,6 +222,8 @@ fn protobuf_becomes_json_and_back_with_its_message_indexes() {
     assert_names(topic.encode(&PROTO_ORDER.replace("-1", "true")), "field items[0].sizes[0]");
     assert_names(topic.encode(&PROTO_ORDER.replace("\"at\"", "\"when\"")), "when");
     assert_names(topic.encode("{}"), "field order_id: it is required");
+    assert_names(topic.encode(r#"{"order_id": 9007199254740993.0}"#), "field order_id");
+    topic.encode(r#"{"order_id": 1e3, "note": {"score": 1.5e17}}"#).unwrap();
     assert_names(topic.encode("{} {}"), "not JSON");
 }
 
@@ -295,6 +306,7 @@ fn json_is_checked_against_its_schema_and_its_references() {
         (r#"{"prices": [{"cents": 1, "id": "a b"}]}"#, "field prices[0].id"),
         (r#"{"prices": [{"cents": 1, "a": 1, "b": 1}]}"#, "field prices[0]: maximum 2"),
         (r#"{"other": 1}"#, "other"),
+        (r#"{"next": 1, "next": null}"#, "the same name"),
         ("{", "not JSON"),
     ] {
         assert_names(topic.encode(json), named);

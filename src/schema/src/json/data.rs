@@ -6,7 +6,7 @@
 use super::build::{Sources, build};
 use super::{ANY, Id, NEVER, Node, Types};
 use crate::data::{Fault, JsonOutput, MAX_DEPTH, Steps};
-use crate::json_text::{self, string_len};
+use crate::json_text::{self, tokens};
 use crate::parsed::Referenced;
 use boon::{
     Compiler, Draft, ErrorKind, Format, InstanceToken, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError,
@@ -86,6 +86,11 @@ impl Codec {
             return Err(Fault::new(format!("it has more than {} MiB", MAX_BYTES >> 20)));
         }
         let value = serde_json::from_slice(data).map_err(not_json)?;
+        // Readers differ in which of the two they take.
+        if tokens(&String::from_utf8_lossy(data)).filter(|token| *token == ":").count() != field_count(&value)
+        {
+            return Err(Fault::new("an object has two fields with the same name"));
+        }
         let least_left = steps.left().saturating_sub(MAX_STEPS);
         validator.count(validator.types.root, &value, (steps, least_left), 0)?;
         let (schemas, root) = &validator.compiled;
@@ -94,22 +99,19 @@ impl Codec {
 
     /// The data without white space. It is not checked against the schema.
     pub(crate) fn decode(data: &[u8], steps: &mut Steps) -> Result<String, Fault> {
-        let mut rest = serde_json::from_slice::<&RawValue>(data).map_err(not_json)?.get();
+        let text = serde_json::from_slice::<&RawValue>(data).map_err(not_json)?.get();
         JsonOutput::collect(
             steps,
             |_| Ok(()),
-            |out| {
-                while !rest.is_empty() {
-                    let token = || rest.find(['"', ' ', '\t', '\r', '\n']).unwrap_or(rest.len());
-                    let (part, after) =
-                        rest.split_at(if rest.starts_with('"') { string_len(rest) } else { token() });
-                    out.write_all(part.as_bytes())?;
-                    rest = after.trim_ascii_start();
-                }
-                Ok(())
-            },
+            |out| tokens(text).try_for_each(|token| out.write_all(token.as_bytes())),
         )
     }
+}
+
+/// The number of fields in all objects of a value.
+fn field_count(value: &Value) -> usize {
+    let fields = value.as_object().into_iter().flat_map(Map::values).map(|field| 1 + field_count(field));
+    fields.chain(value.as_array().into_iter().flatten().map(field_count)).sum()
 }
 
 fn not_json(error: serde_json::Error) -> Fault {

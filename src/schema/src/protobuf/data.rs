@@ -1,6 +1,7 @@
 //! [`Codec`]: checks, decodes and encodes the messages of a file in Protobuf.
 
 use crate::data::{Fault, JsonOutput, MAX_DEPTH, Steps, varint};
+use crate::json_text::tokens;
 use crate::parsed::Referenced;
 use prost::Message as _;
 use prost::encoding::WireType;
@@ -166,11 +167,28 @@ impl Codec {
         steps: &mut Steps,
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
+        // The library would round such a number for an integer field. In quotes, it takes it only for other fields.
+        let is_rounded = |token: &str| {
+            token.contains(['.', 'e', 'E'])
+                && token.parse::<f64>().is_ok_and(|number| (9e15..2e19).contains(&number.abs()))
+        };
+        if tokens(json).any(is_rounded) {
+            let quoted = tokens(json)
+                .map(|token| if is_rounded(token) { format!("\"{token}\" ") } else { format!("{token} ") });
+            self.parse(message, &String::from_iter(quoted))?;
+        }
+        let encoded = self.parse(message, json)?.encode_to_vec();
+        self.check(message, &encoded, steps)?;
+        out.extend(encoded);
+        Ok(())
+    }
+
+    fn parse(&self, message: usize, json: &str) -> Result<DynamicMessage, Fault> {
         let (mut text, mut track) =
             (serde_json::Deserializer::from_str(json), serde_path_to_error::Track::new());
         let tracked = serde_path_to_error::Deserializer::new(&mut text, &mut track);
         let parsed = DynamicMessage::deserialize(self.messages[message].descriptor.clone(), tracked);
-        let parsed = parsed.and_then(|parsed| text.end().map(|()| parsed)).map_err(|error| {
+        parsed.and_then(|parsed| text.end().map(|()| parsed)).map_err(|error| {
             let fault = Fault::new(if error.is_data() {
                 error.to_string()
             } else {
@@ -180,11 +198,7 @@ impl Codec {
                 "." | "?" => fault,
                 path => fault.in_field(path),
             }
-        })?;
-        let encoded = parsed.encode_to_vec();
-        self.check(message, &encoded, steps)?;
-        out.extend(encoded);
-        Ok(())
+        })
     }
 
     /// Reads the fields of a message: to the end of the data, or to the end of the group with this number.

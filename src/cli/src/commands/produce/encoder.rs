@@ -35,9 +35,9 @@ impl Encoder {
         (key.is_some() || value.is_some()).then_some(Encoder { admin, with: [key, value] })
     }
 
-    /// Whether the values are encoded.
-    pub fn is_for_values(&self) -> bool {
-        self.with[1].is_some()
+    /// Whether the keys and the values are encoded.
+    pub fn parts(&self) -> [bool; 2] {
+        self.with.each_ref().map(Option::is_some)
     }
 
     /// Replaces the JSON in the records. `place_of` names a record for people.

@@ -174,7 +174,7 @@ impl<'a> Input<'a> {
     fn parse(&mut self, mut line: Vec<u8>) -> Result<Option<InputRecord>, CliError> {
         let mark = line.len() - self.parser.without_mark(&line).len();
         line.drain(..mark);
-        let is_json = self.encoder.as_ref().is_some_and(Encoder::is_for_values);
+        let is_encoded @ [_, is_json] = self.encoder.as_ref().map(Encoder::parts).unwrap_or_default();
         let exported = match self.parser.format_of(&line) {
             // Ignore empty lines between lines of JSON.
             format if (is_json || format == InputFormat::Json) && line.trim_ascii().is_empty() => {
@@ -183,6 +183,15 @@ impl<'a> Input<'a> {
             InputFormat::Lines => None,
             InputFormat::Json => Some(self.parser.exported(&line)?),
         };
+        if let Some(part) = (0..2)
+            .find(|part| exported.as_ref().is_some_and(|one| one.is_decoded[*part]) && !is_encoded[*part])
+        {
+            let (name, flag) = [("key", "--encode-key"), ("value", "--encode")][part];
+            let error = CliError::failed(format_args!("the {name} in {} is decoded", self.parser.place));
+            return Err(error.with_hint(format!(
+                "add {flag}; or export the records without --decode, for an exact copy"
+            )));
+        }
         // The whole line is a key, and a line of Windows ends with `\r\n`.
         if self.args.null_value && line.ends_with(b"\r") {
             line.pop();

@@ -1,5 +1,6 @@
 //! [`Content`]: the content of a registry, as it is in a file. Versions have the form of Confluent's API.
 
+use crate::error::CliError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
@@ -64,6 +65,21 @@ impl Content {
                 Ok(Content { versions: serde_json::from_str(list)?, ..Content::default() })
             }
             object => serde_json::from_str(object),
+        }
+    }
+
+    /// Fails if a version uses one that is missing.
+    pub(super) fn if_complete(self) -> Result<Content, CliError> {
+        let keys: HashSet<_> = self.versions.iter().map(Version::key).collect();
+        let mut used = self.versions.iter().flat_map(|one| one.references.iter().flatten());
+        match used.find(|used| !keys.contains(&(used.subject.as_str(), used.version))) {
+            Some(Reference { subject, version, .. }) => {
+                let message = format!(
+                    "a schema uses version {version} of subject {subject:?}, which the registry does not list"
+                );
+                Err(CliError::failed(message).with_hint("use a credential that may read all subjects"))
+            }
+            None => Ok(self),
         }
     }
 

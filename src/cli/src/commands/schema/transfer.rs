@@ -19,11 +19,11 @@ const AT_ONCE: usize = 64;
 
 /// Prints the content of the registry.
 pub(super) async fn print(admin: Admin) -> Result<(), CliError> {
-    print_json(&json!(Registry::Own(admin).read().await?))
+    print_json(&json!(Registry::Own(admin).read().await?.if_complete()?))
 }
 
 pub(super) async fn export(admin: Admin, args: &TransferArgs) -> Output {
-    let (other, content) = (Rest::of(args)?, Registry::Own(admin).read().await?);
+    let (other, content) = (Rest::of(args)?, Registry::Own(admin).read().await?.if_complete()?);
     if let Some(other) = other {
         return Registry::Other(other).write(&content).await;
     }
@@ -35,7 +35,7 @@ pub(super) async fn export(admin: Admin, args: &TransferArgs) -> Output {
 
 pub(super) async fn import(admin: Admin, args: &TransferArgs) -> Output {
     let content = match Rest::of(args)? {
-        Some(other) => other.read().await?,
+        Some(other) => other.read().await?.if_complete()?,
         None => Content::parse(&file::read(Path::new(&args.place), FILE_MIB)?).map_err(|error| {
             CliError::failed(format_args!("{} is not a file of `thalweg schema export`: {error}", args.place))
         })?,

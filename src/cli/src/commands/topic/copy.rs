@@ -181,5 +181,11 @@ impl Copy {
 }
 
 fn not_copied(error: &DeliveryError) -> CliError {
-    CliError::failed(format_args!("not all records were copied: {error}"))
+    let failed = CliError::failed(format_args!("not all records were copied: {error}"));
+    match error.code() {
+        Some(ErrorCode::InvalidRecord) => {
+            failed.with_hint("the target validates records; register their schemas in its subjects, or turn its validation off")
+        }
+        _ => failed,
+    }
 }
