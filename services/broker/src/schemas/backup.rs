@@ -3,7 +3,6 @@
 use super::replica::Written;
 use super::{Schemas, on_worker};
 use crate::access::Caller;
-use crate::store::api_error;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -74,7 +73,7 @@ impl Schemas {
         }
         // The copies are listed first, so that the state has all that they have.
         let (objects, owner) = (store.objects(), store.owner());
-        let mut older = SavedCopy::list(objects, owner).await.map_err(api_error)?;
+        let mut older = SavedCopy::list(objects, owner).await.map_err(of_store)?;
         let state = current().await?;
         // The copies of a registry that was lost stay.
         older.retain(|copy| copy.registry == registry);
@@ -83,11 +82,11 @@ impl Schemas {
         let bytes = on_worker(&self.workers, encode).await?;
         if older.pop_if(|newest| newest.has(&bytes)).is_none() {
             let saved = SavedCopy::store(objects, owner, (self.local.engine.clock.now(), registry), bytes);
-            saved.await.map_err(api_error)?;
+            saved.await.map_err(of_store)?;
         }
         self.saving.last().0 = position;
         older.retain(|_| store.may_delete());
-        SavedCopy::delete(objects, older).await.map_err(api_error)
+        SavedCopy::delete(objects, older).await.map_err(of_store)
     }
 
     /// Adds the schemas that a cluster has saved to this registry. Returns how many were new.
@@ -128,14 +127,14 @@ impl Schemas {
     /// The newest copy of a cluster's registry, with what its older ones add.
     async fn load(&self, store: &RemoteStore, owner: &str) -> Result<Option<Registry>, ApiError> {
         let (mut all, mut counts) = (None::<Registry>, HashMap::<_, usize>::new());
-        for saved in SavedCopy::list(store.objects(), owner).await.map_err(api_error)?.into_iter().rev() {
+        for saved in SavedCopy::list(store.objects(), owner).await.map_err(of_store)?.into_iter().rev() {
             let count = *counts.entry(saved.registry).and_modify(|count| *count += 1).or_insert(1);
             if count > MAX_COPIES {
                 continue;
             }
             let bytes = match saved.load(store.objects()).await {
                 Err(TierError::Missing(_) | TierError::Damaged(_)) if count > 1 => continue,
-                loaded => loaded.map_err(api_error)?,
+                loaded => loaded.map_err(of_store)?,
             };
             let merge = move || {
                 let unreadable =
@@ -165,4 +164,8 @@ impl Schemas {
         }
         Ok(all)
     }
+}
+
+fn of_store(error: TierError) -> ApiError {
+    ApiError::new(ErrorCode::StorageError, error.to_string())
 }

@@ -29,6 +29,6 @@ fn store_of(local: &Local) -> Result<&Arc<RemoteStore>, ApiError> {
 }
 
 /// The error for an administrator.
-pub fn api_error(error: TierError) -> ApiError {
+fn api_error(error: TierError) -> ApiError {
     ApiError::new(ErrorCode::StorageError, error.to_string())
 }
