@@ -12,7 +12,7 @@ mod text;
 
 use compare::Comparison;
 use text::Text;
-use thalweg_core::batch::{Header, RecordView};
+use thalweg_core::batch::Header;
 
 /// The longest filter, in bytes.
 pub const MAX_BYTES: usize = 1_024;
@@ -63,11 +63,6 @@ impl Filter {
     /// Whether the filter has no condition, so that all records match.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-
-    /// Whether a record of a batch matches.
-    pub fn matches_record(&self, record: &RecordView<'_>) -> bool {
-        self.matches(record.key, record.value, || record.headers.iter())
     }
 
     /// Like [`matches`](Self::matches), with JSON in the place of the key and of the value where they have some. JSON
