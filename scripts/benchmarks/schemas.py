@@ -11,6 +11,8 @@ from statistics import median
 from urllib.parse import urlsplit
 
 import servers
+from kafka_suites.differential.batches import crc32c
+from kafka_suites.differential.wire import varint
 
 from .common import Settings, Table
 
@@ -18,11 +20,6 @@ FIELDS = 30
 # Every third field is a number. The others are texts of this size, so that a record has about 1 KiB.
 TEXT = b"a" * 48
 BATCH_RECORDS, IN_FLIGHT = 250, 5
-
-
-def varint(number: int) -> bytes:
-    """Encodes a number that is not negative."""
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
 def avro() -> tuple[str, bytes]:
@@ -38,16 +35,6 @@ def protobuf() -> tuple[str, bytes]:
     text, number = varint(len(TEXT)) + TEXT, varint(1 << 28)
     values = (varint(8 * index + 10) + text if index % 3 else varint(8 * index + 8) + number for index in range(FIELDS))
     return f'syntax = "proto3"; message R {{ {fields} }}', b"\0" + b"".join(values)
-
-
-def crc32c(data: bytes) -> int:
-    """The checksum of a batch."""
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return crc ^ 0xFFFFFFFF
 
 
 def batch_of(value: bytes) -> bytes:
