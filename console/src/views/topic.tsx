@@ -12,6 +12,7 @@ import { subjectHref, useTypedParts } from "../schema.js";
 import { Action, type Closable, Dialog, Field } from "../ui/form.js";
 import { Loaded, Page, Stats, Tabs } from "../ui/parts.js";
 import { type Figures, useTopicUsage } from "../usage.js";
+import { DelayedList, DelayStats, useDelays } from "./delayed.js";
 import { Rate, Size, StoreStats, UsageGaps } from "./figures.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
@@ -21,7 +22,7 @@ import { QueueList } from "./queues.js";
 import { Settings } from "./settings.js";
 import { WriteRecord } from "./write.js";
 
-const TABS = ["Messages", "Partitions", "Groups", "Queues", "Rates", "Settings"];
+const TABS = ["Messages", "Delayed", "Partitions", "Groups", "Queues", "Rates", "Settings"];
 
 function DeleteDialog({ name, close }: Closable & { name: string }): JSX.Element {
   const [typed, setTyped] = useState<string>();
@@ -85,6 +86,11 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
   const figures = usage?.figures.get(name);
   const typedParts = useTypedParts(name);
   const tab = params.tab ?? "messages";
+  const delays = useDelays(name);
+  const delayStats = <DelayStats of={delays.value?.[0]} />;
+  const delayed = <DelayedList topic={name} counts={delays} params={params} />;
+  // Delayed records outlast their topic.
+  const hasOnlyDelayed = described.failure?.kind === "missing" && !!delays.value?.length;
   const tabs = TABS.map((title) => ({
     title,
     href: href(["topics", name], { tab: title.toLowerCase() }),
@@ -107,8 +113,17 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
       />
     </>
   );
+  const parent = { title: "Topics", href: href(["topics"]) };
+  if (hasOnlyDelayed) {
+    return (
+      <Page title={name} parent={parent}>
+        {delayStats}
+        {delayed}
+      </Page>
+    );
+  }
   return (
-    <Page title={name} parent={{ title: "Topics", href: href(["topics"]) }} actions={actions}>
+    <Page title={name} parent={parent} actions={actions}>
       <Loaded from={described}>
         {(topic) =>
           topic && (
@@ -127,8 +142,13 @@ export function Topic({ name, params }: { name: string; params: Params }): JSX.E
                 ]}
               />
               <StoreStats figures={figures} partitions={topic.partitions.length} />
+              {delayStats}
               <Tabs label="Parts of the topic" tabs={tabs} />
-              <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} />
+              {tab === "delayed" ? (
+                delayed
+              ) : (
+                <Tab key={tab} tab={tab} topic={topic} figures={figures} params={params} />
+              )}
             </>
           )
         }

@@ -12,6 +12,7 @@ import { type Closable, Dialog, Field, Opener, parsePairs, type Values } from ".
 import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 import { useTopicUsage } from "../usage.js";
+import { DelayedTopics } from "./delayed.js";
 import { Rate, Size, UsageGaps } from "./figures.js";
 import { settingText, settingValue } from "./settings.js";
 
@@ -174,6 +175,7 @@ export function Topics({ params }: { params: Params }): JSX.Element {
         <Loaded from={page}>{({ topics }) => (topics.length > 0 ? <TopicTable topics={topics} /> : empty)}</Loaded>
         <Pages after={after} next={page.value?.nextPageToken ?? ""} />
       </div>
+      <DelayedTopics q={q.trim()} />
     </Page>
   );
 }

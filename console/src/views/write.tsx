@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic } from "../../gen/admin_pb.js";
 import { producer } from "../api.js";
+import { overridingHeaders, writeOptions } from "../delay.js";
 import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
 import { plural } from "../format.js";
 import { isCommitted, type Row } from "../reader.js";
@@ -89,18 +90,20 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
     setChosen({ ...chosen, [part]: encoding });
   };
   const send = async (values: Values): Promise<string> => {
-    const [{ partition, more }, record] = [values, recordOf(draft)];
+    const [options, record] = [writeOptions(values, topic.partitions.length), recordOf(draft)];
+    record.headers = record.headers.filter(({ key }) => !overridingHeaders(options.delay).includes(key));
     for (const part of PARTS.filter((one) => encodingOf(one) !== "none")) {
       record[part] = await encode(part, record[part], values);
       // Confluent's serializers can name the schema in this header. It would contradict the new bytes.
       record.headers = record.headers.filter(({ key }) => key !== `__${part}_schema_id`);
     }
-    const added = parsePairs(more, ":").map(([key, text]) => ({ key, value: toBytes(text) }));
-    const { positions } = await producer.produce({
+    const added = parsePairs(values.more, ":").map(([key, text]) => ({ key, value: toBytes(text) }));
+    const { positions, delayIds } = await producer.produce({
       topic: topic.name,
-      partition: partition ? Number(partition) : undefined,
+      ...options,
       payload: { case: "records", value: { records: [{ ...record, headers: [...record.headers, ...added] }] } },
     });
+    if (delayIds[0]) return `The record waits for partition ${positions[0]?.partition}, with the id ${delayIds[0]}.`;
     return `Written to partition ${positions[0]?.partition} at offset ${positions[0]?.offset}.`;
   };
   return (
@@ -138,6 +141,20 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
             onChange={(encoding) => choose(part, encoding)}
           />
         ))}
+      </details>
+      <details>
+        <summary>Delay or condition</summary>
+        <div class="columns">
+          <Field label="Delay" hint="Such as 30s, 10m or 7d. At most 366d.">
+            <input name="delay" placeholder="None" autocomplete="off" autocapitalize="none" />
+          </Field>
+          <Field label="Id" hint="The delayed record can be cancelled by it.">
+            <input name="delayId" placeholder="Chosen by the broker" autocomplete="off" autocapitalize="none" />
+          </Field>
+          <Field label="Expected offset" hint="Writes only if the partition ends there. Not with a delay.">
+            <input name="expected" placeholder="Any" inputMode="numeric" autocomplete="off" />
+          </Field>
+        </div>
       </details>
       <HeaderRows headers={draft.headers} onChange={(headers) => setDraft({ ...draft, headers })} />
       <Field

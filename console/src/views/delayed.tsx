@@ -1,0 +1,178 @@
+/** Delayed records: their counts, their list, and their cancellation. */
+import type { JSX } from "preact";
+import { AccessOperation } from "../../gen/access_pb.js";
+import type { DelayedRecord, TopicDelays } from "../../gen/delay_pb.js";
+import { delays } from "../api.js";
+import { cancelledText } from "../delay.js";
+import { bytes, count, duration, exactTime, localTime } from "../format.js";
+import { type Loading, useLoad } from "../load.js";
+import { onTopic } from "../rights.js";
+import { href, type Params } from "../route.js";
+import { preview } from "../text.js";
+import { Action, type Closable, Dialog, useActions } from "../ui/form.js";
+import { Badge, Banner, Card, Empty, Loaded, Name, None, Stats } from "../ui/parts.js";
+import { type Column, Pages, Search, Table } from "../ui/table.js";
+
+const PAGE_SIZE = 50;
+/** The limit of the alert for lateness. */
+const LATE_MS = 60_000;
+
+/** Loads the counts of one topic, or of all if the name is empty. Topics without delayed records are left out. */
+export function useDelays(topic: string): Loading<TopicDelays[]> {
+  return useLoad(topic, async (call) => (await delays.describeDelays({ topic }, call)).topics);
+}
+
+function due(ms?: bigint): JSX.Element {
+  return ms === undefined ? <None /> : <time title={exactTime(ms)}>{localTime(ms)}</time>;
+}
+
+/** The figures of a topic's delayed records. Nothing if it has none. */
+export function DelayStats({ of }: { of?: TopicDelays }): JSX.Element | null {
+  if (!of) return null;
+  return (
+    <Stats
+      items={[
+        ["Delayed records", count(of.records)],
+        ["Their size", bytes(of.bytes)],
+        ["Next due", <small key="due">{due(of.nextDueMs)}</small>],
+        ["Lateness", duration(of.latenessMs), of.latenessMs > LATE_MS ? "warning" : undefined],
+        ["Undeliverable", count(of.undeliverableRecords), of.undeliverableRecords > 0n ? "warning" : undefined],
+      ]}
+    />
+  );
+}
+
+/** The topics with delayed records whose names contain `q`, also the deleted ones. Nothing if there is none. */
+export function DelayedTopics({ q }: { q: string }): JSX.Element | null {
+  const { value = [], failure } = useDelays("");
+  if (failure) return <Banner tone="neutral" state="Delayed records are not known." next={failure.message} />;
+  const rows = value.filter(({ topic }) => topic.toLowerCase().includes(q.toLowerCase()));
+  if (rows.length === 0) return null;
+  const name = ({ topic }: TopicDelays): JSX.Element => (
+    <a class="row-link" href={href(["topics", topic], { tab: "delayed" })}>
+      <Name text={topic} />
+    </a>
+  );
+  const undeliverable = ({ undeliverableRecords: records }: TopicDelays): JSX.Element =>
+    records > 0n ? <Badge tone="warning">{count(records)}</Badge> : <None />;
+  const columns: Column<TopicDelays>[] = [
+    ["Topic", name, "name"],
+    ["Records", (row) => count(row.records), "number"],
+    ["Size", (row) => bytes(row.bytes), "number wide-only"],
+    ["Next due", (row) => due(row.nextDueMs), "number wide-only"],
+    ["Lateness", (row) => duration(row.latenessMs), "number wide-only"],
+    ["Undeliverable", undeliverable, "number"],
+  ];
+  return (
+    <Card title="Delayed records">
+      <Table label="Topics with delayed records" rows={rows} columns={columns} keyOf={(row) => row.topic} />
+    </Card>
+  );
+}
+
+interface CancelProps extends Closable {
+  topic: string;
+  /** Absent: the undeliverable records. */
+  id?: string;
+  onDone: () => void;
+}
+
+function CancelDialog({ topic, id, onDone, close }: CancelProps): JSX.Element {
+  const isById = id !== undefined;
+  const cancel = async (): Promise<string> => {
+    const result = await delays.cancelDelayedRecords(isById ? { topic, ids: [id] } : { topic, undeliverable: true });
+    onDone();
+    return cancelledText(result);
+  };
+  const what = isById ? `delayed records of ${topic} with the id “${id}”` : `undeliverable records of ${topic}`;
+  return (
+    <Dialog title="Cancel delayed records" submit="Remove for ever" isDangerous onSubmit={cancel} close={close}>
+      <p>
+        All <Name text={what} /> are removed. They are never delivered. This cannot be undone.
+      </p>
+    </Dialog>
+  );
+}
+
+/** A delayed record, with a key that no other row has. */
+type Row = DelayedRecord & { key: string };
+
+/** Adds the keys. Each contains the id, so an open dialog keeps its id when the list changes. */
+function withKeys(records: DelayedRecord[]): Row[] {
+  return records.map((row, at) => ({
+    ...row,
+    key: `${records.slice(at).filter(({ id }) => id === row.id).length} ${row.id}`,
+  }));
+}
+
+function start(data: Uint8Array | undefined, most: number): JSX.Element {
+  return data ? <code>{preview(data, most).trim() || "(empty)"}</code> : <None />;
+}
+
+interface ListProps {
+  topic: string;
+  counts: Loading<TopicDelays[]>;
+  params: Params;
+}
+
+/** The delayed records of a topic, the next one first. The topic may be deleted. */
+export function DelayedList({ topic, counts, params: { q = "", after = "" } }: ListProps): JSX.Element {
+  const request = { topic, id: q, pageToken: after, limit: PAGE_SIZE };
+  const page = useLoad(JSON.stringify(request), (call) => delays.listDelayedRecords(request, call));
+  const action = useActions(onTopic(AccessOperation.WRITE, topic));
+  const reload = (): void => {
+    page.reload();
+    counts.reload();
+  };
+  const dialog = (id?: string) => (close: () => void) => (
+    <CancelDialog topic={topic} id={id} onDone={reload} close={close} />
+  );
+  const columns: Column<Row>[] = [
+    ["Due", (row) => (row.undeliverable ? <Badge tone="warning">Undeliverable</Badge> : due(row.dueMs))],
+    ["Id", (row) => <Name text={row.id} />, "name"],
+    ["Partition", (row) => row.partition, "number wide-only"],
+    ["Key", (row) => start(row.record?.key, 42), "prose wide-only"],
+    ["Value", (row) => start(row.record?.value, 81), "prose wide-only"],
+    ["Actions", ({ id }) => action({ label: "Cancel", subject: id, dialog: dialog(id) }), "actions-cell"],
+  ];
+  const hasUndeliverable = !!counts.value?.[0]?.undeliverableRecords;
+  const empty = (
+    <Empty title={q ? "No delayed record has exactly this id." : `No ${after ? "further " : ""}delayed record waits.`}>
+      Records of open transactions are not listed.
+    </Empty>
+  );
+  return (
+    <>
+      {counts.failure && !page.failure && (
+        <Banner tone="warning" state="The counts of delayed records are not current." next={counts.failure.message} />
+      )}
+      {hasUndeliverable && (
+        <Banner
+          tone="warning"
+          state="The topic of the undeliverable records is deleted or set aside."
+          next="A new topic with its name does not get them. They stay until they are cancelled, or the topic is restored."
+        />
+      )}
+      <div class="card">
+        <div class="toolbar">
+          <Search label="Find by id" value={q} />
+          {hasUndeliverable && (
+            <Action label="Cancel undeliverable" needs={onTopic(AccessOperation.DELETE, topic)} dialog={dialog()} />
+          )}
+        </div>
+        <Loaded from={page}>
+          {({ records }) => (
+            <Table
+              label="List of delayed records"
+              rows={withKeys(records)}
+              columns={columns}
+              keyOf={(row) => row.key}
+              empty={empty}
+            />
+          )}
+        </Loaded>
+        <Pages after={after} next={page.value?.nextPageToken ?? ""} />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,79 @@
+// Delayed records and conditional writes.
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { buildSync } from "esbuild";
+import { audit, browser, button, link, open, sees, visit } from "./browser.js";
+
+after(() => browser.close());
+
+const [{ text }] = buildSync({ entryPoints: ["src/delay.ts"], bundle: true, format: "esm", write: false }).outputFiles;
+const { cancelledText, delayMs, overridingHeaders, writeOptions } = await import(
+  `data:text/javascript,${encodeURIComponent(text)}`
+);
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+test("a delay is a whole number with a unit", () => {
+  const delays = ["0s", "5ms", "30 s", "10m", "2h", "366d"];
+  assert.deepEqual(delays.map(delayMs), [0n, 5n, 30_000n, 600_000n, 7_200_000n, 31_622_400_000n]);
+  for (const wrong of ["10", "m", "-1s", "1.5h", "1h30m", "1M"]) assert.throws(() => delayMs(wrong), /such as 10m/);
+});
+
+test("the form's values become the fields of a write", () => {
+  const plain = { partition: undefined, delay: undefined, expectedOffset: undefined };
+  assert.deepEqual(writeOptions({ partition: "", delay: " ", delayId: "", expected: "" }, 3), plain);
+  assert.deepEqual(writeOptions({ partition: "", expected: "0" }, 1), { ...plain, partition: 0, expectedOffset: 0n });
+  assert.equal(writeOptions({ partition: "2", expected: "9007199254740993" }, 3).expectedOffset, 9007199254740993n);
+  assert.throws(() => writeOptions({ partition: "", expected: "0" }, 2), /needs a partition/);
+  assert.throws(() => writeOptions({ expected: "-1" }, 1), /whole number/);
+  assert.throws(() => writeOptions({ delayId: "a" }, 1), /needs a delay/);
+});
+
+test("only the headers that contradict the form are removed", () => {
+  assert.deepEqual(overridingHeaders(undefined), []);
+  assert.deepEqual(overridingHeaders({ id: "" }), ["thalweg-delay", "thalweg-deliver-at"]);
+  assert.ok(overridingHeaders({ id: "a" }).includes("thalweg-delay-id"));
+});
+
+test("a cancellation says if it came too late", () => {
+  assert.match(cancelledText({ cancelled: 0n, tooLate: 0n }), /^No such record waits/);
+  assert.match(cancelledText({ cancelled: 2n, tooLate: 1n }), /^Cancelled 2 records. The delivery of 1 record had/);
+});
+
+test("a write conflicts, and delayed records are written, found and cancelled, also after their topic's deletion", () => {
+  open.run("topic create reminders --partitions 1");
+  open.run("produce reminders", "first\n");
+  open.run("produce reminders --delay 1h", "later\n".repeat(51));
+  return visit(open, "topics/reminders?tab=delayed", async (page) => {
+    const dialog = page.getByRole("dialog");
+    const fill = (label, value) => dialog.getByLabel(label, { exact: true }).fill(value);
+    await button(page, "Write record").click();
+    await fill("Value", MARKUP);
+    await dialog.getByText("Delay or condition").click();
+    await fill("Expected offset", "0");
+    await button(dialog, "Write").click();
+    await sees(dialog.getByRole("alert"), /ends at (offset )?1\b/);
+    await fill("Expected offset", "");
+    await fill("Delay", "2h");
+    await fill("Id", MARKUP);
+    await button(dialog, "Write").click();
+    await sees(page, `with the id ${MARKUP}.`);
+
+    await link(page, "Next").click();
+    await page.getByRole("row", { name: `${MARKUP} 0 – ${MARKUP}` }).waitFor();
+    await page.getByLabel("Find by id").fill(MARKUP);
+    await link(page, "First page").waitFor({ state: "detached" });
+    await button(page, `Cancel ${MARKUP}`).waitFor();
+    await audit(page);
+    await button(page, `Cancel ${MARKUP}`).click();
+    await button(dialog, "Remove for ever").click();
+    await sees(page, "Cancelled 1 record.");
+
+    open.run("topic delete reminders");
+    await page.goto(`${open.url}/#/topics`);
+    await link(page.getByRole("region", { name: "Topics with delayed records" }), "reminders").click();
+    await button(page, "Cancel undeliverable").click();
+    await button(dialog, "Remove for ever").click();
+    await sees(page, "Cancelled 51 records.");
+  });
+});
