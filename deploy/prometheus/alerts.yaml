@@ -266,6 +266,22 @@ groups:
           summary: "Queue {{ $labels.group }} has a problem in {{ $labels.topic }}"
           description: The queue cannot read a partition, cannot write its dead letters, or is at a limit. thalweg queue describe names the cause.
           runbook: docs/runbooks/queues.md
+      - alert: ThalwegDelayedRecordsLate
+        expr: max by (topic) (thalweg_delayed_lateness_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Delayed records of {{ $labels.topic }} are {{ $value | humanizeDuration }} late"
+          description: They stay stored. A partition lacks a leader or in-sync replicas, a disk is full, a clock is wrong, or delay.max.rate slows the delivery.
+          runbook: docs/runbooks/delayed-records.md
+      - alert: ThalwegDelayedRecordsUndeliverable
+        expr: sum by (topic) (thalweg_delayed_undeliverable_records) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} delayed records of {{ $labels.topic }} cannot be delivered"
+          description: Their topic is deleted or set aside. They stay until they are cancelled, or the topic is restored.
+          runbook: docs/runbooks/delayed-records.md
       - alert: ThalwegUnservedShards
         expr: max(thalweg_unserved_shards) > 0
         for: 1m

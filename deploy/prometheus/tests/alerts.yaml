@@ -354,3 +354,39 @@ tests:
               summary: Queue mail has a problem in jobs
               description: The queue cannot read a partition, cannot write its dead letters, or is at a limit. thalweg queue describe names the cause.
               runbook: docs/runbooks/queues.md
+  - name: delayed records stay late while their leader moves, and others are late briefly or slightly
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_delayed_lateness_seconds{topic="reminders",node="1"}', values: '120x2 stale'}
+      - {series: 'thalweg_delayed_lateness_seconds{topic="reminders",node="2"}', values: '0x2 120x7 0x5'}
+      - {series: 'thalweg_delayed_lateness_seconds{topic="brief",node="1"}', values: '0x2 90x3 0x10'}
+      - {series: 'thalweg_delayed_lateness_seconds{topic="slight",node="1"}', values: '40x15'}
+      - {series: 'thalweg_delayed_lateness_seconds{topic="slight",node="2"}', values: '40x15'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: ThalwegDelayedRecordsLate}
+      - eval_time: 6m
+        alertname: ThalwegDelayedRecordsLate
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: reminders}
+            exp_annotations:
+              summary: Delayed records of reminders are 2m 0s late
+              description: They stay stored. A partition lacks a leader or in-sync replicas, a disk is full, a clock is wrong, or delay.max.rate slows the delivery.
+              runbook: docs/runbooks/delayed-records.md
+      - {eval_time: 12m, alertname: ThalwegDelayedRecordsLate}
+  - name: undeliverable records on two brokers are cancelled
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_delayed_undeliverable_records{topic="gone",node="1"}', values: '3x20 stale'}
+      - {series: 'thalweg_delayed_undeliverable_records{topic="gone",node="2"}', values: '4x20 stale'}
+      - {series: 'thalweg_delayed_undeliverable_records{topic="reminders",node="1"}', values: '0x25'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: ThalwegDelayedRecordsUndeliverable}
+      - eval_time: 16m
+        alertname: ThalwegDelayedRecordsUndeliverable
+        exp_alerts:
+          - exp_labels: {severity: warning, topic: gone}
+            exp_annotations:
+              summary: 7 delayed records of gone cannot be delivered
+              description: Their topic is deleted or set aside. They stay until they are cancelled, or the topic is restored.
+              runbook: docs/runbooks/delayed-records.md
+      - {eval_time: 22m, alertname: ThalwegDelayedRecordsUndeliverable}
