@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -213,7 +214,7 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, method string,
 		}
 		// Administration waits only a moment for a topic that is unknown.
 		isAdministration := strings.Contains(method, "AdminService") || strings.Contains(method, "QueueService") ||
-			method == pb.GroupService_ResetOffsets_FullMethodName
+			strings.Contains(method, "DelayService") || method == pb.GroupService_ResetOffsets_FullMethodName
 		if isAdministration && cause.is("UNKNOWN_TOPIC") && c.clock.since(began) > newTopicTime {
 			return cause
 		}
@@ -243,12 +244,58 @@ func (c *Client) attempt(ctx context.Context, timeout time.Duration, method stri
 	}
 	var trailers metadata.MD
 	at := c.current.Load()
-	if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
+	failed := func(status error) *Error {
 		if errors.Is(ctx.Err(), context.Canceled) && c.ctx.Err() == nil {
 			return &Error{Code: "CLOSED", Message: "the context was cancelled", MaybeWritten: true, cause: ctx.Err()}
 		}
 		return c.failed(at, status, trailers)
 	}
+	if write, ok := request.(checkedWrite); ok {
+		return write.attempt(authorized, c.connections[at], response.(*pb.ProduceResponse), &trailers, failed)
+	}
+	if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
+		return failed(status)
+	}
+	return nil
+}
+
+// checkedWrite is a request with a delay or a condition. An old broker would ignore them.
+type checkedWrite struct{ request *pb.ProduceRequest }
+
+// attempt writes on a new stream, if its broker knows delays and conditions. An earlier call cannot find that out,
+// because a proxy may send each call to another broker.
+func (w checkedWrite) attempt(
+	ctx context.Context, connection *grpc.ClientConn, response *pb.ProduceResponse, trailers *metadata.MD, failed func(error) *Error,
+) *Error {
+	var event *pb.ProduceStreamResponse
+	stream, status := pb.NewProducerServiceClient(connection).ProduceStream(ctx)
+	if status == nil {
+		event, status = stream.Recv()
+	}
+	isSent := status == nil
+	if isSent {
+		if !event.GetOpened().GetAcceptsDelaysAndConditions() {
+			return &Error{Code: "UNSUPPORTED", Message: "delays and expected offsets need a broker of version 0.10"}
+		}
+		// Recv reports the failures of these two calls.
+		_ = stream.Send(&pb.ProduceStreamRequest{Produce: w.request})
+		_ = stream.CloseSend()
+		event, status = stream.Recv()
+	}
+	if status != nil {
+		if stream != nil {
+			*trailers = stream.Trailer()
+		}
+		err := failed(status)
+		err.MaybeWritten = isSent
+		return err
+	}
+	// A stream that is not read to its end is reset, and servers limit the rate of resets.
+	_, _ = stream.Recv()
+	if refusal := event.GetAck().GetError(); refusal != nil {
+		return fromAck(refusal)
+	}
+	proto.Merge(response, event.GetAck().GetResponse())
 	return nil
 }
 

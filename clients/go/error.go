@@ -22,7 +22,9 @@ type Error struct {
 	Retriable bool
 	// MaybeWritten tells whether a write or a commit may have happened. Repeating it can then write records twice.
 	MaybeWritten bool
-	cause        error
+	// EndOffset is the offset that the partition's next record gets. It is set with the code OFFSET_CONFLICT.
+	EndOffset int64
+	cause     error
 }
 
 // Error returns the code and the message.
@@ -51,6 +53,11 @@ func (c *Client) endedWithCause(ctx context.Context) *Error {
 		err.Message += "; the last failure: " + last.Error()
 	}
 	return err
+}
+
+// invalid returns the error of a message that the client refuses.
+func invalid(format string, values ...any) *Error {
+	return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf(format, values...)}
 }
 
 // copy returns an error that the caller may change.
@@ -83,5 +90,14 @@ func fromField(err *pb.Error) *Error {
 	if err == nil {
 		return nil
 	}
-	return &Error{Code: strings.TrimPrefix(err.Code.String(), "ERROR_CODE_"), Message: err.Message, Retriable: err.Retriable}
+	code := strings.TrimPrefix(err.Code.String(), "ERROR_CODE_")
+	return &Error{Code: code, Message: err.Message, Retriable: err.Retriable, EndOffset: err.GetEndOffset()}
+}
+
+// fromAck converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count.
+func fromAck(field *pb.Error) *Error {
+	err := fromField(field)
+	err.MaybeWritten = err.Retriable && field.NotLeader == nil &&
+		!err.is("UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED")
+	return err
 }

@@ -32,6 +32,13 @@ func (p *Producer) Send(ctx context.Context, message Message) (Delivery, error) 
 	return p.sender.send(ctx, p.topic, &message)
 }
 
+// SendAll writes all messages to one partition if it ends at the expected offset. Otherwise it writes none. The delivery
+// has the position of the first message, or fails with OFFSET_CONFLICT and [Error.EndOffset]. Together the messages must
+// fit the topic's max.message.bytes. It waits like Send.
+func (p *Producer) SendAll(ctx context.Context, expectedOffset int64, messages ...Message) (Delivery, error) {
+	return p.sender.sendAll(ctx, p.topic, expectedOffset, messages)
+}
+
 // Flush waits for all earlier messages. It returns the first failure that no [Delivery.Wait] or earlier Flush has returned.
 // So goroutines that share a producer use Wait.
 func (p *Producer) Flush(ctx context.Context) error {
@@ -97,5 +104,5 @@ func (d Delivery) result() (Position, error) {
 		d.batch.sender.forgetFailure(d.batch, d.index)
 		return Position{}, outcome.err
 	}
-	return Position{d.batch.partition, outcome.offset}, nil
+	return Position{d.batch.partition, outcome.offset, outcome.delayID}, nil
 }

@@ -27,12 +27,25 @@ type Message struct {
 	Partition *int32
 	// Timestamp defaults to the time at which the broker gets the message.
 	Timestamp time.Time
+	// Delay is how long the cluster keeps the message before it appears in the topic. At most 366 days. With 0, the
+	// message is not delayed. Set at most one of Delay, DeliverAt and ExpectedOffset.
+	Delay time.Duration
+	// DeliverAt is when the message appears in the topic. A time in the past means at once.
+	DeliverAt time.Time
+	// DelayID is the id for [Client.CancelDelayed], of at most 249 bytes. Messages may share it. Default: a new id.
+	DelayID string
+	// ExpectedOffset is where the partition must end: the offset after its last record. Otherwise the message fails with
+	// OFFSET_CONFLICT and [Error.EndOffset]. It needs a key, a partition, or a topic with one partition.
+	ExpectedOffset *int64
 }
 
-// Position is the place of a written record. Offset is -1 if the broker recognised a retry but forgot its offset.
+// Position is the place of a written record.
 type Position struct {
 	Partition int32
-	Offset    int64
+	// Offset is -1 if the record is delayed, or if the broker recognised a retry but forgot its offset.
+	Offset int64
+	// DelayID is the id of a delayed record.
+	DelayID string
 }
 
 // TopicPartition is a partition of a topic.

@@ -44,19 +44,30 @@ type place struct {
 
 func (p place) String() string { return fmt.Sprintf("%s-%d", p.topic, p.partition) }
 
+// lane names a queue. The delayed records of a partition have a queue and a sequence of their own.
+type lane struct {
+	place
+	isDelayed bool
+}
+
 type outcome struct {
-	offset int64
-	err    *Error
+	offset  int64
+	delayID string
+	err     *Error
 }
 
 type batch struct {
-	place
+	lane
 	sender  *sender
 	created time.Time
 	// The records as fields of a RecordSet, and the end of each record.
 	encoded []byte
 	ends    []int
 	size    int
+	// The expected offset of a conditional write. Its records have one end and one outcome together.
+	expected *int64
+	// The number of records of a conditional write after the first one.
+	further int
 	// The number of waits and callbacks, by the index of their record.
 	awaited   map[int]int
 	callbacks []func()
@@ -68,7 +79,7 @@ type batch struct {
 	unseen map[int]bool
 }
 
-// batchQueue has the batches of one partition. One goroutine writes them, one after the other.
+// batchQueue has the batches of one lane. One goroutine writes them, one after the other.
 type batchQueue struct {
 	// Ends when the sender gives its batches up.
 	ctx     context.Context
@@ -104,7 +115,7 @@ type sender struct {
 
 	mu         sync.Mutex
 	topics     map[string]*topicState
-	queues     map[place]*batchQueue
+	queues     map[lane]*batchQueue
 	busyQueues int
 	// The batches with unseen failures since the last flush.
 	failed   []*batch
@@ -134,7 +145,7 @@ func newSender(client *Client, o ProducerOptions, transactionalID string) *sende
 	s := &sender{
 		client: client, options: o, transactionalID: transactionalID,
 		room: semaphore.NewWeighted(int64(o.BufferBytes)), requests: semaphore.NewWeighted(maxRequests),
-		topics: map[string]*topicState{}, queues: map[place]*batchQueue{}, lookups: make(turn, 1),
+		topics: map[string]*topicState{}, queues: map[lane]*batchQueue{}, lookups: make(turn, 1),
 	}
 	s.allowWriting()
 	return s
@@ -219,19 +230,56 @@ func (s *sender) choosePartition(topic string, message *Message, now time.Time) 
 	}
 }
 
-func (s *sender) send(ctx context.Context, topic string, message *Message) (Delivery, error) {
+// allGoTo tells whether each message has this partition by its own fields, or because the topic has no other one.
+func (s *sender) allGoTo(at place, messages []Message) bool {
+	s.mu.Lock()
+	partitions := s.topics[at.topic].partitions
+	s.mu.Unlock()
+	return !slices.ContainsFunc(messages, func(m Message) bool {
+		if m.Partition != nil {
+			return *m.Partition != at.partition
+		}
+		return partitions > 1 && (m.Key == nil || PartitionForKey(m.Key, partitions) != at.partition)
+	})
+}
+
+func (s *sender) sendAll(ctx context.Context, topic string, expected int64, messages []Message) (Delivery, error) {
+	hasOptions := func(m Message) bool { return m.isDelayed() || m.DelayID != "" || m.ExpectedOffset != nil }
+	if len(messages) == 0 || slices.ContainsFunc(messages, hasOptions) {
+		return Delivery{}, invalid("SendAll needs at least one message, and none with a delay or an ExpectedOffset")
+	}
+	first := messages[0]
+	first.ExpectedOffset = &expected
+	return s.send(ctx, topic, &first, messages[1:]...)
+}
+
+// send adds a message to its batch. rest has the further messages of a conditional write.
+func (s *sender) send(ctx context.Context, topic string, message *Message, rest ...Message) (Delivery, error) {
 	ctx, span := startSend(ctx, topic)
-	delivery, err := s.add(ctx, topic, message, span)
+	delivery, err := s.add(ctx, topic, message, rest, span)
 	if err != nil && span != nil {
 		endSpan(span, err)
 	}
 	return delivery, err
 }
 
-func (s *sender) add(ctx context.Context, topic string, message *Message, span trace.Span) (Delivery, error) {
+func (s *sender) add(ctx context.Context, topic string, message *Message, rest []Message, span trace.Span) (Delivery, error) {
+	added, refusal := message.delayHeaders()
+	if message.ExpectedOffset != nil && *message.ExpectedOffset < 0 {
+		refusal = invalid("the expected offset is negative: %d", *message.ExpectedOffset)
+	}
+	if refusal != nil {
+		return Delivery{}, refusal
+	}
 	record := message.toProto(ctx)
+	record.Headers = append(record.Headers, added...)
 	length := proto.Size(record)
 	size := length + recordOverhead + headerOverhead*len(record.Headers)
+	var others []*pb.Record
+	for _, one := range rest {
+		other := one.toProto(ctx)
+		others, size = append(others, other), size+proto.Size(other)+recordOverhead+headerOverhead*len(other.Headers)
+	}
 	if limit := min(s.options.BufferBytes, maxRecordBytes); size > limit {
 		text := fmt.Sprintf("the record needs %d bytes, and this producer's limit is %d", size, limit)
 		return Delivery{}, &Error{Code: "MESSAGE_TOO_LARGE", Message: text}
@@ -247,6 +295,10 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, span t
 			return Delivery{}, &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("topic %s has no partition %d", topic, partition)}
 		}
 	}
+	at := lane{place{topic, partition}, message.isDelayed()}
+	if message.ExpectedOffset != nil && !s.allGoTo(at.place, append([]Message{*message}, rest...)) {
+		return Delivery{}, invalid("an expected offset needs a partition or a key in each message, and all must lead to one partition")
+	}
 	if !s.room.TryAcquire(int64(size)) {
 		if err := s.waitForRoom(ctx, size); err != nil {
 			return Delivery{}, err
@@ -255,7 +307,7 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, span t
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b := s.batchFor(place{topic, partition}, size, now)
+	b := s.batchFor(at, size, now, message.ExpectedOffset)
 	// Close sets the flag before it looks for senders, so it flushes each record that passes here.
 	if s.client.isClosed.Load() || s.isClosed {
 		s.room.Release(int64(size))
@@ -263,6 +315,10 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, span t
 	}
 	encoded := protowire.AppendVarint(protowire.AppendTag(b.encoded, 1, protowire.BytesType), uint64(length))
 	encoded, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(encoded, record)
+	if err == nil && others != nil {
+		encoded, err = proto.MarshalOptions{}.MarshalAppend(encoded, &pb.RecordSet{Records: others})
+		b.further = len(others)
+	}
 	if err != nil {
 		s.room.Release(int64(size))
 		return Delivery{}, &Error{Code: "INVALID_REQUEST", Message: err.Error()}
@@ -285,8 +341,8 @@ func (s *sender) waitForRoom(ctx context.Context, size int) *Error {
 	return nil
 }
 
-// batchFor returns a batch with room for a record. It needs the lock.
-func (s *sender) batchFor(at place, size int, now time.Time) *batch {
+// batchFor returns a batch with room for a record. A conditional write gets a batch of its own. It needs the lock.
+func (s *sender) batchFor(at lane, size int, now time.Time, expected *int64) *batch {
 	q := s.queues[at]
 	if q == nil {
 		q = &batchQueue{ctx: s.writing, hurry: make(chan struct{}, 1)}
@@ -294,10 +350,11 @@ func (s *sender) batchFor(at place, size int, now time.Time) *batch {
 	}
 	if len(q.waiting) > 0 {
 		// All records of a batch share its deadline, so an old batch takes no further ones.
-		if q.last.size+size <= batchBytes && now.Sub(q.last.created) <= s.options.Linger+s.options.DeliveryTimeout/100 {
+		isYoung := now.Sub(q.last.created) <= s.options.Linger+s.options.DeliveryTimeout/100
+		if isYoung && q.last.size+size <= batchBytes && expected == nil && q.last.expected == nil {
 			return q.last
 		}
-		s.leaveSticky(at)
+		s.leaveSticky(at.place)
 		q.endLinger()
 	}
 	if q.last == nil {
@@ -307,7 +364,10 @@ func (s *sender) batchFor(at place, size int, now time.Time) *batch {
 		}
 		s.busyQueues++
 	}
-	q.last = &batch{place: at, sender: s, created: now, done: make(chan struct{}), awaited: map[int]int{}, spans: map[int]trace.Span{}}
+	q.last = &batch{lane: at, sender: s, created: now, done: make(chan struct{}), awaited: map[int]int{}, spans: map[int]trace.Span{}}
+	if expected != nil {
+		q.last.expected = new(*expected)
+	}
 	q.waiting = append(q.waiting, q.last)
 	return q.last
 }
@@ -330,7 +390,7 @@ func (s *sender) leaveSticky(at place) {
 	// One step more than a round, so that it also moves on if all partitions are stalled.
 	for range len(known.online) + 1 {
 		known.sticky = (known.sticky + 1) % len(known.online)
-		q := s.queues[place{at.topic, known.online[known.sticky]}]
+		q := s.queues[lane{place: place{at.topic, known.online[known.sticky]}}]
 		if q == nil || q.writing == nil || s.client.clock.since(q.writing.created) < s.options.Linger+stallTime {
 			return
 		}
@@ -343,7 +403,7 @@ func (s *sender) writeQueue(q *batchQueue) {
 		s.mu.Lock()
 		b, isOpen := q.waiting[0], len(q.waiting) == 1
 		s.mu.Unlock()
-		if isOpen {
+		if isOpen && b.expected == nil {
 			select {
 			case <-q.hurry:
 			case <-q.ctx.Done():
@@ -400,12 +460,13 @@ func (s *sender) finish(b *batch, outcomes []outcome) {
 		s.failed = append(s.failed, b)
 	}
 	s.mu.Unlock()
-	if unawaited > 0 && s.transactionalID == "" {
+	// A conflict is a usual answer, and the caller may ask for it later. Otherwise flush returns it.
+	if unawaited > 0 && s.transactionalID == "" && !failure.is("OFFSET_CONFLICT") {
 		s.client.failures.add(unawaited, b.topic, failure)
 	}
 	for at, span := range b.spans {
 		if outcomes[at].err == nil {
-			span.SetAttributes(Position{b.partition, outcomes[at].offset}.attributes()...)
+			span.SetAttributes(Position{Partition: b.partition, Offset: outcomes[at].offset}.attributes()...)
 		}
 		endSpan(span, outcomes[at].err.orNil())
 	}
@@ -457,16 +518,27 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 	request := &pb.ProduceRequest{
 		Topic: b.topic, Partition: &b.partition, Payload: &pb.ProduceRequest_Records{Records: records},
 		Producer:        &pb.ProducerSequence{ProducerId: q.identity.id, ProducerEpoch: q.identity.epoch, Sequence: q.sequence},
-		TransactionalId: s.transactionalID,
+		TransactionalId: s.transactionalID, ExpectedOffset: b.expected,
+	}
+	if b.isDelayed {
+		request.Delay = &pb.Delay{}
+	}
+	method, sent := pb.ProducerService_Produce_FullMethodName, any(request)
+	if b.isDelayed || b.expected != nil {
+		method, sent = pb.ProducerService_ProduceStream_FullMethodName, checkedWrite{request}
 	}
 	var answer pb.ProduceResponse
-	err := s.client.call(q.ctx, -s.client.clock.since(deadline), pb.ProducerService_Produce_FullMethodName, request, &answer)
+	err := s.client.call(q.ctx, -s.client.clock.since(deadline), method, sent, &answer)
 	if err != nil && !err.is("DUPLICATE_SEQUENCE") {
 		// With these codes, the broker has forgotten the sequence, for example after a quiet week.
 		isLost := err.is("UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH")
 		q.isInDoubt = s.transactionalID == "" && (isLost || err.MaybeWritten)
 		if q.isInDoubt && !err.MaybeWritten && q.sequence > 0 {
 			return s.writeOnce(q, b, outcomes, from, to)
+		}
+		if err.is("OFFSET_CONFLICT") && err.EndOffset > request.GetExpectedOffset() {
+			// The broker would have recognised an earlier attempt that it has written.
+			err.MaybeWritten = false
 		}
 		return err
 	}
@@ -475,8 +547,11 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 		if at < len(answer.Positions) {
 			outcomes[from+at].offset = answer.Positions[at].Offset
 		}
+		if at < len(answer.DelayIds) {
+			outcomes[from+at].delayID = answer.DelayIds[at]
+		}
 	}
-	q.sequence = (q.sequence + int32(to-from)) & 0x7fffffff
+	q.sequence = (q.sequence + int32(to-from+b.further)) & 0x7fffffff
 	s.cause.Store(nil)
 	return nil
 }

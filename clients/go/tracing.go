@@ -87,7 +87,7 @@ func traced(ctx context.Context, records []Record, group string, handle func(con
 	name, attributes := describeSpan("process", topic)
 	attributes = append(attributes, attribute.String("messaging.consumer.group.name", group))
 	if len(records) == 1 {
-		attributes = append(attributes, Position{records[0].Partition, records[0].Offset}.attributes()...)
+		attributes = append(attributes, Position{Partition: records[0].Partition, Offset: records[0].Offset}.attributes()...)
 	} else {
 		attributes = append(attributes, attribute.Int("messaging.batch.message_count", len(records)))
 	}

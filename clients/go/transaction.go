@@ -69,12 +69,21 @@ type Transaction struct {
 // Send adds a message, as [Producer.Send] does. If the broker refuses the message, the commit fails. If Send itself
 // returns an error, the message is not part of the transaction. If that happens after fill has returned, the commit fails.
 func (t *Transaction) Send(ctx context.Context, topic string, message Message) (Delivery, error) {
+	return t.add(func() (Delivery, error) { return t.sender.send(ctx, topic, &message) })
+}
+
+// SendAll adds messages, as [Producer.SendAll] does. After a conflict, the commit fails.
+func (t *Transaction) SendAll(ctx context.Context, topic string, expectedOffset int64, messages ...Message) (Delivery, error) {
+	return t.add(func() (Delivery, error) { return t.sender.sendAll(ctx, topic, expectedOffset, messages) })
+}
+
+func (t *Transaction) add(send func() (Delivery, error)) (Delivery, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if t.hasEnded.Load() {
 		return Delivery{}, &Error{Code: "CLOSED", Message: "the transaction has ended"}
 	}
-	delivery, err := t.sender.send(ctx, topic, &message)
+	delivery, err := send()
 	if err != nil && t.hasEnded.Load() {
 		t.isIncomplete.Store(true)
 	}

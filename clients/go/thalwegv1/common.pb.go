@@ -197,6 +197,11 @@ const (
 	// A record does not fit its schema. This attempt has written nothing. `record_index` tells which record. Status
 	// INVALID_ARGUMENT.
 	ErrorCode_ERROR_CODE_INVALID_RECORD ErrorCode = 70
+	// The partition does not end at the write's `expected_offset`. Nothing was written. `end_offset` tells where it
+	// ends. Status ABORTED.
+	ErrorCode_ERROR_CODE_OFFSET_CONFLICT ErrorCode = 71
+	// As many delayed records wait as a limit allows. This attempt has stored nothing. Status RESOURCE_EXHAUSTED.
+	ErrorCode_ERROR_CODE_DELAY_LIMIT_REACHED ErrorCode = 72
 )
 
 // Enum value maps for ErrorCode.
@@ -273,6 +278,8 @@ var (
 		68: "ERROR_CODE_INCOMPATIBLE_SCHEMA",
 		69: "ERROR_CODE_SCHEMA_IN_USE",
 		70: "ERROR_CODE_INVALID_RECORD",
+		71: "ERROR_CODE_OFFSET_CONFLICT",
+		72: "ERROR_CODE_DELAY_LIMIT_REACHED",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":                      0,
@@ -346,6 +353,8 @@ var (
 		"ERROR_CODE_INCOMPATIBLE_SCHEMA":              68,
 		"ERROR_CODE_SCHEMA_IN_USE":                    69,
 		"ERROR_CODE_INVALID_RECORD":                   70,
+		"ERROR_CODE_OFFSET_CONFLICT":                  71,
+		"ERROR_CODE_DELAY_LIMIT_REACHED":              72,
 	}
 )
 
@@ -621,7 +630,10 @@ type Error struct {
 	Coordinator *GroupCoordinator `protobuf:"bytes,7,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	// The place of the record in the request or batch, from 0 on. Set with ERROR_CODE_INVALID_RECORD. A status has it
 	// in the metadata of its ErrorInfo.
-	RecordIndex   *uint32 `protobuf:"varint,8,opt,name=record_index,json=recordIndex,proto3,oneof" json:"record_index,omitempty"`
+	RecordIndex *uint32 `protobuf:"varint,8,opt,name=record_index,json=recordIndex,proto3,oneof" json:"record_index,omitempty"`
+	// The offset that the partition's next record gets. Set with ERROR_CODE_OFFSET_CONFLICT. A status has it in the
+	// metadata of its ErrorInfo.
+	EndOffset     *int64 `protobuf:"varint,9,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +720,13 @@ func (x *Error) GetCoordinator() *GroupCoordinator {
 func (x *Error) GetRecordIndex() uint32 {
 	if x != nil && x.RecordIndex != nil {
 		return *x.RecordIndex
+	}
+	return 0
+}
+
+func (x *Error) GetEndOffset() int64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
 	}
 	return 0
 }
@@ -1120,7 +1139,7 @@ var File_thalweg_v1_common_proto protoreflect.FileDescriptor
 const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\n" +
 	"\x17thalweg/v1/common.proto\x12\n" +
-	"thalweg.v1\"\xeb\x02\n" +
+	"thalweg.v1\"\x9e\x03\n" +
 	"\x05Error\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.thalweg.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -1130,8 +1149,11 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"not_leader\x18\x05 \x01(\v2\x15.thalweg.v1.NotLeaderR\tnotLeader\x12:\n" +
 	"\foffset_range\x18\x06 \x01(\v2\x17.thalweg.v1.OffsetRangeR\voffsetRange\x12>\n" +
 	"\vcoordinator\x18\a \x01(\v2\x1c.thalweg.v1.GroupCoordinatorR\vcoordinator\x12&\n" +
-	"\frecord_index\x18\b \x01(\rH\x00R\vrecordIndex\x88\x01\x01B\x0f\n" +
-	"\r_record_index\"g\n" +
+	"\frecord_index\x18\b \x01(\rH\x00R\vrecordIndex\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"end_offset\x18\t \x01(\x03H\x01R\tendOffset\x88\x01\x01B\x0f\n" +
+	"\r_record_indexB\r\n" +
+	"\v_end_offset\"g\n" +
 	"\tNotLeader\x12\x1b\n" +
 	"\tleader_id\x18\x01 \x01(\x05R\bleaderId\x12\x1a\n" +
 	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12!\n" +
@@ -1162,7 +1184,7 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x06_valueB\x0f\n" +
 	"\r_timestamp_ms\"9\n" +
 	"\tRecordSet\x12,\n" +
-	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xa7\x13\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xeb\x13\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1e\n" +
@@ -1235,7 +1257,9 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x19ERROR_CODE_INVALID_SCHEMA\x10C\x12\"\n" +
 	"\x1eERROR_CODE_INCOMPATIBLE_SCHEMA\x10D\x12\x1c\n" +
 	"\x18ERROR_CODE_SCHEMA_IN_USE\x10E\x12\x1d\n" +
-	"\x19ERROR_CODE_INVALID_RECORD\x10F*\x99\x01\n" +
+	"\x19ERROR_CODE_INVALID_RECORD\x10F\x12\x1e\n" +
+	"\x1aERROR_CODE_OFFSET_CONFLICT\x10G\x12\"\n" +
+	"\x1eERROR_CODE_DELAY_LIMIT_REACHED\x10H*\x99\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x14\n" +

@@ -115,7 +115,23 @@ type ProduceRequest struct {
 	// The topic's id, 16 bytes. If the topic was deleted and created again under the same name, the request is
 	// refused with UNKNOWN_TOPIC. Without the id, a broker that has not learned of the deletion yet writes to
 	// the deleted topic. Empty: only the name is used.
-	TopicId       []byte `protobuf:"bytes,11,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId []byte `protobuf:"bytes,11,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
+	// their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
+	// broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
+	// records in the partition. A broker below version 0.10 ignores the field: see `accepts_delays_and_conditions`.
+	// Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
+	Delay *Delay `protobuf:"bytes,12,opt,name=delay,proto3" json:"delay,omitempty"`
+	// Writes the records only if the partition has no record at this offset or after it, and does not end before it.
+	// Markers and records of aborted transactions do not count: the records then land after them. All records are
+	// written, or none, so they must fit one batch. Needs `partition` and ACKS_ALL. Not allowed with `delay`. With a
+	// producer or a `write_id`, the retry of a write that succeeded is answered with success. A broker below version 0.10
+	// ignores the field.
+	// Errors: OFFSET_CONFLICT, INCOMPATIBLE_FEATURE_LEVEL.
+	ExpectedOffset *int64 `protobuf:"varint,13,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
+	// Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
+	// bytes that no other write has, such as a UUID, and repeat it in each retry.
+	WriteId       string `protobuf:"bytes,14,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +254,27 @@ func (x *ProduceRequest) GetTopicId() []byte {
 	return nil
 }
 
+func (x *ProduceRequest) GetDelay() *Delay {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
+}
+
+func (x *ProduceRequest) GetExpectedOffset() int64 {
+	if x != nil && x.ExpectedOffset != nil {
+		return *x.ExpectedOffset
+	}
+	return 0
+}
+
+func (x *ProduceRequest) GetWriteId() string {
+	if x != nil {
+		return x.WriteId
+	}
+	return ""
+}
+
 type isProduceRequest_Payload interface {
 	isProduceRequest_Payload()
 }
@@ -257,6 +294,106 @@ func (*ProduceRequest_Records) isProduceRequest_Payload() {}
 
 func (*ProduceRequest_RecordBatch) isProduceRequest_Payload() {}
 
+// When records are due. A record can have values of its own, which come first, in the headers `thalweg-delay`
+// (milliseconds, or a number with a unit such as `10m`), `thalweg-deliver-at` (milliseconds since the Unix epoch) and
+// `thalweg-delay-id`. The values of these headers are text.
+type Delay struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 366 days from now. Absent: each record has a header with its time.
+	//
+	// Types that are valid to be assigned to Due:
+	//
+	//	*Delay_AfterMs
+	//	*Delay_AtMs
+	Due isDelay_Due `protobuf_oneof:"due"`
+	// The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.
+	// Empty: each record gets an id of its own.
+	Id            string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Delay) Reset() {
+	*x = Delay{}
+	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Delay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Delay) ProtoMessage() {}
+
+func (x *Delay) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Delay.ProtoReflect.Descriptor instead.
+func (*Delay) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Delay) GetDue() isDelay_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Delay) GetAfterMs() uint64 {
+	if x != nil {
+		if x, ok := x.Due.(*Delay_AfterMs); ok {
+			return x.AfterMs
+		}
+	}
+	return 0
+}
+
+func (x *Delay) GetAtMs() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*Delay_AtMs); ok {
+			return x.AtMs
+		}
+	}
+	return 0
+}
+
+func (x *Delay) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type isDelay_Due interface {
+	isDelay_Due()
+}
+
+type Delay_AfterMs struct {
+	// So many milliseconds after the records are stored, by the cluster's clock.
+	AfterMs uint64 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3,oneof"`
+}
+
+type Delay_AtMs struct {
+	// At this time, in milliseconds since the Unix epoch. Records with a time in the past are due at once. A time
+	// before the year 2001 is refused, because it probably counts seconds.
+	AtMs int64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3,oneof"`
+}
+
+func (*Delay_AfterMs) isDelay_Due() {}
+
+func (*Delay_AtMs) isDelay_Due() {}
+
 // Identifies plain records of an idempotent producer.
 type ProducerSequence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -275,7 +412,7 @@ type ProducerSequence struct {
 
 func (x *ProducerSequence) Reset() {
 	*x = ProducerSequence{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +424,7 @@ func (x *ProducerSequence) String() string {
 func (*ProducerSequence) ProtoMessage() {}
 
 func (x *ProducerSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +437,7 @@ func (x *ProducerSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerSequence.ProtoReflect.Descriptor instead.
 func (*ProducerSequence) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{1}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ProducerSequence) GetProducerId() int64 {
@@ -331,14 +468,17 @@ type ProduceResponse struct {
 	Results []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The position of each plain record, in the order of the request. Empty for a record_batch and for
 	// ACKS_NONE.
-	Positions     []*RecordPosition `protobuf:"bytes,2,rep,name=positions,proto3" json:"positions,omitempty"`
+	Positions []*RecordPosition `protobuf:"bytes,2,rep,name=positions,proto3" json:"positions,omitempty"`
+	// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
+	// stored.
+	DelayIds      []string `protobuf:"bytes,3,rep,name=delay_ids,json=delayIds,proto3" json:"delay_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -350,7 +490,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -363,7 +503,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProduceResponse) GetResults() []*ProduceResult {
@@ -380,14 +520,21 @@ func (x *ProduceResponse) GetPositions() []*RecordPosition {
 	return nil
 }
 
+func (x *ProduceResponse) GetDelayIds() []string {
+	if x != nil {
+		return x.DelayIds
+	}
+	return nil
+}
+
 // The result for one partition.
 type ProduceResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The first record's offset; -1 for ACKS_NONE or an error.
+	// The first record's offset; -1 for ACKS_NONE, delayed records or an error.
 	BaseOffset int64 `protobuf:"varint,2,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
-	// The last record's offset; -1 for ACKS_NONE or an error.
+	// The last record's offset; -1 for ACKS_NONE, delayed records or an error.
 	LastOffset int64 `protobuf:"varint,3,opt,name=last_offset,json=lastOffset,proto3" json:"last_offset,omitempty"`
 	// The leader's time at the append, in milliseconds since the Unix epoch, if the topic uses LogAppendTime;
 	// else -1.
@@ -400,14 +547,17 @@ type ProduceResult struct {
 	// The durability of the batch when the answer was sent.
 	Durability *Durability `protobuf:"bytes,7,opt,name=durability,proto3" json:"durability,omitempty"`
 	// Why the records of this partition were not written. Set only if the request writes to several partitions.
-	Error         *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Error *Error `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	// With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
+	// batch as a decimal number.
+	DelayIdPrefix string `protobuf:"bytes,9,opt,name=delay_id_prefix,json=delayIdPrefix,proto3" json:"delay_id_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceResult) Reset() {
 	*x = ProduceResult{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +569,7 @@ func (x *ProduceResult) String() string {
 func (*ProduceResult) ProtoMessage() {}
 
 func (x *ProduceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +582,7 @@ func (x *ProduceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResult.ProtoReflect.Descriptor instead.
 func (*ProduceResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProduceResult) GetPartition() int32 {
@@ -491,6 +641,13 @@ func (x *ProduceResult) GetError() *Error {
 	return nil
 }
 
+func (x *ProduceResult) GetDelayIdPrefix() string {
+	if x != nil {
+		return x.DelayIdPrefix
+	}
+	return ""
+}
+
 // How safely an acknowledged batch is stored.
 type Durability struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -506,7 +663,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +675,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +688,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Durability) GetReplicas() int32 {
@@ -560,7 +717,7 @@ type RecordPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The offset; -1 if the record was not written. The partition's result gives the reason.
+	// The offset; -1 if the record is delayed or was not written. The partition's result gives the reason.
 	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -568,7 +725,7 @@ type RecordPosition struct {
 
 func (x *RecordPosition) Reset() {
 	*x = RecordPosition{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +737,7 @@ func (x *RecordPosition) String() string {
 func (*RecordPosition) ProtoMessage() {}
 
 func (x *RecordPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +750,7 @@ func (x *RecordPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPosition.ProtoReflect.Descriptor instead.
 func (*RecordPosition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RecordPosition) GetPartition() int32 {
@@ -633,7 +790,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +802,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +815,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProduceStreamRequest) GetCorrelationId() uint64 {
@@ -711,7 +868,7 @@ type ProduceStreamCommit struct {
 
 func (x *ProduceStreamCommit) Reset() {
 	*x = ProduceStreamCommit{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +880,7 @@ func (x *ProduceStreamCommit) String() string {
 func (*ProduceStreamCommit) ProtoMessage() {}
 
 func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +893,7 @@ func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamCommit.ProtoReflect.Descriptor instead.
 func (*ProduceStreamCommit) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProduceStreamCommit) GetTransactionalId() string {
@@ -783,7 +940,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +952,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +965,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProduceStreamResponse) GetEvent() isProduceStreamResponse_Event {
@@ -866,13 +1023,16 @@ type ProduceStreamOpened struct {
 	AcceptsCommits bool `protobuf:"varint,3,opt,name=accepts_commits,json=acceptsCommits,proto3" json:"accepts_commits,omitempty"`
 	// Whether the server knows `next_transaction_follows` of a commit. Never set that field otherwise.
 	AcceptsNextTransaction bool `protobuf:"varint,4,opt,name=accepts_next_transaction,json=acceptsNextTransaction,proto3" json:"accepts_next_transaction,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// Whether the server knows `delay` and `expected_offset` of a write. Never set these fields otherwise: the records
+	// would be appended at once, and without the condition.
+	AcceptsDelaysAndConditions bool `protobuf:"varint,5,opt,name=accepts_delays_and_conditions,json=acceptsDelaysAndConditions,proto3" json:"accepts_delays_and_conditions,omitempty"`
+	unknownFields              protoimpl.UnknownFields
+	sizeCache                  protoimpl.SizeCache
 }
 
 func (x *ProduceStreamOpened) Reset() {
 	*x = ProduceStreamOpened{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1044,7 @@ func (x *ProduceStreamOpened) String() string {
 func (*ProduceStreamOpened) ProtoMessage() {}
 
 func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1057,7 @@ func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamOpened.ProtoReflect.Descriptor instead.
 func (*ProduceStreamOpened) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProduceStreamOpened) GetMaxInFlightBytes() uint64 {
@@ -928,6 +1088,13 @@ func (x *ProduceStreamOpened) GetAcceptsNextTransaction() bool {
 	return false
 }
 
+func (x *ProduceStreamOpened) GetAcceptsDelaysAndConditions() bool {
+	if x != nil {
+		return x.AcceptsDelaysAndConditions
+	}
+	return false
+}
+
 // The answer to one request.
 type ProduceStreamAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -948,7 +1115,7 @@ type ProduceStreamAck struct {
 
 func (x *ProduceStreamAck) Reset() {
 	*x = ProduceStreamAck{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1127,7 @@ func (x *ProduceStreamAck) String() string {
 func (*ProduceStreamAck) ProtoMessage() {}
 
 func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1140,7 @@ func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamAck.ProtoReflect.Descriptor instead.
 func (*ProduceStreamAck) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProduceStreamAck) GetCorrelationId() uint64 {
@@ -1054,7 +1221,7 @@ type InitProducerRequest struct {
 
 func (x *InitProducerRequest) Reset() {
 	*x = InitProducerRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1233,7 @@ func (x *InitProducerRequest) String() string {
 func (*InitProducerRequest) ProtoMessage() {}
 
 func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1246,7 @@ func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerRequest.ProtoReflect.Descriptor instead.
 func (*InitProducerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *InitProducerRequest) GetProducerId() int64 {
@@ -1123,7 +1290,7 @@ type InitProducerResponse struct {
 
 func (x *InitProducerResponse) Reset() {
 	*x = InitProducerResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1135,7 +1302,7 @@ func (x *InitProducerResponse) String() string {
 func (*InitProducerResponse) ProtoMessage() {}
 
 func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1148,7 +1315,7 @@ func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerResponse.ProtoReflect.Descriptor instead.
 func (*InitProducerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *InitProducerResponse) GetProducerId() int64 {
@@ -1170,7 +1337,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xe9\x03\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xef\x04\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1184,18 +1351,28 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\bproducer\x18\t \x01(\v2\x1c.thalweg.v1.ProducerSequenceR\bproducer\x12)\n" +
 	"\x10transactional_id\x18\n" +
 	" \x01(\tR\x0ftransactionalId\x12\x19\n" +
-	"\btopic_id\x18\v \x01(\fR\atopicIdB\t\n" +
+	"\btopic_id\x18\v \x01(\fR\atopicId\x12'\n" +
+	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
+	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
+	"\bwrite_id\x18\x0e \x01(\tR\awriteIdB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
-	"_partition\"v\n" +
+	"_partitionB\x12\n" +
+	"\x10_expected_offset\"R\n" +
+	"\x05Delay\x12\x1b\n" +
+	"\bafter_ms\x18\x01 \x01(\x04H\x00R\aafterMs\x12\x15\n" +
+	"\x05at_ms\x18\x02 \x01(\x03H\x00R\x04atMs\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\tR\x02idB\x05\n" +
+	"\x03due\"v\n" +
 	"\x10ProducerSequence\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12%\n" +
 	"\x0eproducer_epoch\x18\x02 \x01(\x05R\rproducerEpoch\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x05R\bsequence\"\x80\x01\n" +
+	"\bsequence\x18\x03 \x01(\x05R\bsequence\"\x9d\x01\n" +
 	"\x0fProduceResponse\x123\n" +
 	"\aresults\x18\x01 \x03(\v2\x19.thalweg.v1.ProduceResultR\aresults\x128\n" +
-	"\tpositions\x18\x02 \x03(\v2\x1a.thalweg.v1.RecordPositionR\tpositions\"\xc5\x02\n" +
+	"\tpositions\x18\x02 \x03(\v2\x1a.thalweg.v1.RecordPositionR\tpositions\x12\x1b\n" +
+	"\tdelay_ids\x18\x03 \x03(\tR\bdelayIds\"\xed\x02\n" +
 	"\rProduceResult\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vbase_offset\x18\x02 \x01(\x03R\n" +
@@ -1208,7 +1385,8 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\a \x01(\v2\x16.thalweg.v1.DurabilityR\n" +
 	"durability\x12'\n" +
-	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"e\n" +
+	"\x05error\x18\b \x01(\v2\x11.thalweg.v1.ErrorR\x05error\x12&\n" +
+	"\x0fdelay_id_prefix\x18\t \x01(\tR\rdelayIdPrefix\"e\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\x05R\breplicas\x12\x18\n" +
@@ -1231,12 +1409,13 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x15ProduceStreamResponse\x129\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1f.thalweg.v1.ProduceStreamOpenedH\x00R\x06opened\x120\n" +
 	"\x03ack\x18\x02 \x01(\v2\x1c.thalweg.v1.ProduceStreamAckH\x00R\x03ackB\a\n" +
-	"\x05event\"\xd3\x01\n" +
+	"\x05event\"\x96\x02\n" +
 	"\x13ProduceStreamOpened\x12-\n" +
 	"\x13max_in_flight_bytes\x18\x01 \x01(\x04R\x10maxInFlightBytes\x12*\n" +
 	"\x11max_request_bytes\x18\x02 \x01(\x04R\x0fmaxRequestBytes\x12'\n" +
 	"\x0faccepts_commits\x18\x03 \x01(\bR\x0eacceptsCommits\x128\n" +
-	"\x18accepts_next_transaction\x18\x04 \x01(\bR\x16acceptsNextTransaction\"\xf7\x01\n" +
+	"\x18accepts_next_transaction\x18\x04 \x01(\bR\x16acceptsNextTransaction\x12A\n" +
+	"\x1daccepts_delays_and_conditions\x18\x05 \x01(\bR\x1aacceptsDelaysAndConditions\"\xf7\x01\n" +
 	"\x10ProduceStreamAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x129\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1b.thalweg.v1.ProduceResponseH\x00R\bresponse\x12)\n" +
@@ -1280,57 +1459,59 @@ func file_thalweg_v1_producer_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_producer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_thalweg_v1_producer_proto_goTypes = []any{
 	(Acks)(0),                     // 0: thalweg.v1.Acks
 	(*ProduceRequest)(nil),        // 1: thalweg.v1.ProduceRequest
-	(*ProducerSequence)(nil),      // 2: thalweg.v1.ProducerSequence
-	(*ProduceResponse)(nil),       // 3: thalweg.v1.ProduceResponse
-	(*ProduceResult)(nil),         // 4: thalweg.v1.ProduceResult
-	(*Durability)(nil),            // 5: thalweg.v1.Durability
-	(*RecordPosition)(nil),        // 6: thalweg.v1.RecordPosition
-	(*ProduceStreamRequest)(nil),  // 7: thalweg.v1.ProduceStreamRequest
-	(*ProduceStreamCommit)(nil),   // 8: thalweg.v1.ProduceStreamCommit
-	(*ProduceStreamResponse)(nil), // 9: thalweg.v1.ProduceStreamResponse
-	(*ProduceStreamOpened)(nil),   // 10: thalweg.v1.ProduceStreamOpened
-	(*ProduceStreamAck)(nil),      // 11: thalweg.v1.ProduceStreamAck
-	(*InitProducerRequest)(nil),   // 12: thalweg.v1.InitProducerRequest
-	(*InitProducerResponse)(nil),  // 13: thalweg.v1.InitProducerResponse
-	(*RecordSet)(nil),             // 14: thalweg.v1.RecordSet
-	(Compression)(0),              // 15: thalweg.v1.Compression
-	(Routing)(0),                  // 16: thalweg.v1.Routing
-	(*Error)(nil),                 // 17: thalweg.v1.Error
-	(*TraceContext)(nil),          // 18: thalweg.v1.TraceContext
+	(*Delay)(nil),                 // 2: thalweg.v1.Delay
+	(*ProducerSequence)(nil),      // 3: thalweg.v1.ProducerSequence
+	(*ProduceResponse)(nil),       // 4: thalweg.v1.ProduceResponse
+	(*ProduceResult)(nil),         // 5: thalweg.v1.ProduceResult
+	(*Durability)(nil),            // 6: thalweg.v1.Durability
+	(*RecordPosition)(nil),        // 7: thalweg.v1.RecordPosition
+	(*ProduceStreamRequest)(nil),  // 8: thalweg.v1.ProduceStreamRequest
+	(*ProduceStreamCommit)(nil),   // 9: thalweg.v1.ProduceStreamCommit
+	(*ProduceStreamResponse)(nil), // 10: thalweg.v1.ProduceStreamResponse
+	(*ProduceStreamOpened)(nil),   // 11: thalweg.v1.ProduceStreamOpened
+	(*ProduceStreamAck)(nil),      // 12: thalweg.v1.ProduceStreamAck
+	(*InitProducerRequest)(nil),   // 13: thalweg.v1.InitProducerRequest
+	(*InitProducerResponse)(nil),  // 14: thalweg.v1.InitProducerResponse
+	(*RecordSet)(nil),             // 15: thalweg.v1.RecordSet
+	(Compression)(0),              // 16: thalweg.v1.Compression
+	(Routing)(0),                  // 17: thalweg.v1.Routing
+	(*Error)(nil),                 // 18: thalweg.v1.Error
+	(*TraceContext)(nil),          // 19: thalweg.v1.TraceContext
 }
 var file_thalweg_v1_producer_proto_depIdxs = []int32{
-	14, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
+	15, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
 	0,  // 1: thalweg.v1.ProduceRequest.acks:type_name -> thalweg.v1.Acks
-	15, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
-	16, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
-	2,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
-	4,  // 5: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
-	6,  // 6: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
-	5,  // 7: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
-	17, // 8: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
-	1,  // 9: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
-	18, // 10: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
-	8,  // 11: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
-	10, // 12: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
-	11, // 13: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
-	3,  // 14: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
-	17, // 15: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
-	13, // 16: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
-	1,  // 17: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
-	7,  // 18: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
-	12, // 19: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
-	3,  // 20: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
-	9,  // 21: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
-	13, // 22: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
-	20, // [20:23] is the sub-list for method output_type
-	17, // [17:20] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
+	17, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
+	3,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
+	2,  // 5: thalweg.v1.ProduceRequest.delay:type_name -> thalweg.v1.Delay
+	5,  // 6: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
+	7,  // 7: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
+	6,  // 8: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
+	18, // 9: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
+	1,  // 10: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
+	19, // 11: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
+	9,  // 12: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
+	11, // 13: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
+	12, // 14: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
+	4,  // 15: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
+	18, // 16: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
+	14, // 17: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
+	1,  // 18: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
+	8,  // 19: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
+	13, // 20: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
+	4,  // 21: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
+	10, // 22: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
+	14, // 23: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_producer_proto_init() }
@@ -1344,22 +1525,26 @@ func file_thalweg_v1_producer_proto_init() {
 		(*ProduceRequest_Records)(nil),
 		(*ProduceRequest_RecordBatch)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[8].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[1].OneofWrappers = []any{
+		(*Delay_AfterMs)(nil),
+		(*Delay_AtMs)(nil),
+	}
+	file_thalweg_v1_producer_proto_msgTypes[9].OneofWrappers = []any{
 		(*ProduceStreamResponse_Opened)(nil),
 		(*ProduceStreamResponse_Ack)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[10].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[11].OneofWrappers = []any{
 		(*ProduceStreamAck_Response)(nil),
 		(*ProduceStreamAck_Error)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[11].OneofWrappers = []any{}
+	file_thalweg_v1_producer_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_producer_proto_rawDesc), len(file_thalweg_v1_producer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,6 +1,7 @@
 """The driver of the conformance suite for `thalweg.aio.Client`."""
 
 import asyncio
+import json
 import signal
 import sys
 from contextlib import suppress
@@ -121,6 +122,38 @@ async def transactions(client):
             raise KeyError
     async with producer.transaction() as transaction:
         await transaction.send(topic, "committed")
+
+
+async def write_all(target, writes, *topics):
+    async def attempt(awaitable):
+        try:
+            return await awaitable
+        except thalweg.Error as error:
+            return error
+
+    sent = [await attempt(events.send_write(target, write, *topics)) for write in writes]
+    return [events.describe_result(one if isinstance(one, thalweg.Error) else await attempt(one)) for one in sent]
+
+
+async def commands(client):
+    producer, transactional = client.producer(topic), client.transactional_producer(job["group"])
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        command = json.loads(line)
+        if "transaction" in command:
+            with suppress(InterruptedError):
+                async with transactional.transaction() as transaction:
+                    results = await write_all(transaction, command["writes"], topic)
+                    if events.must_abort(command, results):
+                        raise InterruptedError
+            emit("answer", results=results)
+        elif command["command"] == "write":
+            emit("answer", results=await write_all(producer, command["writes"]))
+        elif command["command"] == "cancel":
+            emit("answer", **(await client.cancel_delayed(topic, command["ids"]))._asdict())
+        elif command["command"] == "list":
+            emit("answer", records=[events.describe_delayed(one) for one in await client.list_delayed(topic)])
+        else:
+            emit("answer", records=await client.count_delayed(topic))
 
 
 async def read(client):

@@ -74,6 +74,36 @@ def parse_message(line):
     return {**message, "key": decode(message["key"]), "value": decode(message["value"]), "headers": headers}
 
 
+def send_write(target, write, *topics):
+    """Starts one write of the job `commands` with a producer, or with a transaction and its topic."""
+    if "records" in write:
+        given = (parse_message(json.dumps(one)) for one in write["records"])
+        records = [thalweg.Message(one["value"], one["key"]) for one in given]
+        return target.send_all(*topics, records, expected_offset=write["expected_offset"])
+    fields = parse_message(json.dumps(write))
+    if "delay_ms" in fields:
+        fields["delay"] = fields.pop("delay_ms") / 1000
+    if "deliver_at_ms" in fields:
+        fields["deliver_at"] = datetime.fromtimestamp(fields.pop("deliver_at_ms") / 1000, timezone.utc)
+    return target.send(*topics, **fields)
+
+
+def describe_result(result):
+    if isinstance(result, thalweg.Position):
+        return {**result._asdict(), "delay_id": result.delay_id}
+    end_offset = result.end_offset if isinstance(result, thalweg.OffsetConflict) else None
+    return {"code": result.code, "retriable": result.retriable, "message": str(result), "end_offset": end_offset}
+
+
+def describe_delayed(record):
+    value = base64.b64encode(record.value).decode()
+    return {"id": record.delay_id, "partition": record.partition, "due_ms": record.due_ms, "value": value}
+
+
+def must_abort(command, results):
+    return command["transaction"] == "abort" or any("message" in one for one in results)
+
+
 def seconds_of_work(record, consumer):
     words = (record.value or b"").split()
     if words[:1] == [b"reject"]:

@@ -1,5 +1,6 @@
 """The driver of the conformance suite for `thalweg.Client`."""
 
+import json
 import signal
 import sys
 import threading
@@ -122,6 +123,36 @@ def transactions(client):
         raise KeyError
     with producer.transaction() as transaction:
         transaction.send(topic, "committed")
+
+
+def write_all(target, writes, *topics):
+    def attempt(call, *arguments):
+        try:
+            return call(*arguments)
+        except thalweg.Error as error:
+            return error
+
+    sent = [attempt(events.send_write, target, write, *topics) for write in writes]
+    return [events.describe_result(one if isinstance(one, thalweg.Error) else attempt(one.result)) for one in sent]
+
+
+def commands(client):
+    producer, transactional = client.producer(topic), client.transactional_producer(job["group"])
+    for command in map(json.loads, sys.stdin):
+        if "transaction" in command:
+            with suppress(InterruptedError), transactional.transaction() as transaction:
+                results = write_all(transaction, command["writes"], topic)
+                if events.must_abort(command, results):
+                    raise InterruptedError
+            emit("answer", results=results)
+        elif command["command"] == "write":
+            emit("answer", results=write_all(producer, command["writes"]))
+        elif command["command"] == "cancel":
+            emit("answer", **client.cancel_delayed(topic, command["ids"])._asdict())
+        elif command["command"] == "list":
+            emit("answer", records=[events.describe_delayed(one) for one in client.list_delayed(topic)])
+        else:
+            emit("answer", records=client.count_delayed(topic))
 
 
 def read(client):

@@ -109,7 +109,60 @@ function join() {
   return consumer;
 }
 
+/** Runs the writes of one command with a producer, or with a transaction and its topic. */
+function writeAll(target, writes, ...topics) {
+  const message = (given) => ({
+    key: decode(given.key),
+    value: decode(given.value),
+    delayMs: given.delay_ms,
+    deliverAt: given.deliver_at_ms && new Date(given.deliver_at_ms),
+    delayId: given.delay_id,
+    expectedOffset: given.expected_offset,
+  });
+  const send = (write) =>
+    write.records
+      ? target.sendAll(...topics, write.records.map(message), { expectedOffset: write.expected_offset })
+      : target.send(...topics, message(write));
+  const written = ({ partition, offset, delayId }) => ({ partition, offset, delay_id: delayId });
+  const failed = (error) => ({ ...describe(error), end_offset: error.endOffset });
+  return Promise.all(writes.map((write) => send(write).then(written, failed)));
+}
+
 const jobs = {
+  async commands() {
+    const [producer, transactional] = [client.producer(topic), client.transactionalProducer(group)];
+    const commands = {
+      async write({ writes, transaction: outcome }) {
+        if (!outcome) return { results: await writeAll(producer, writes) };
+        let results;
+        const ended = transactional.transaction(async (transaction) => {
+          results = await writeAll(transaction, writes, topic);
+          if (outcome === "abort" || results.some((one) => one.message)) throw new Error("on purpose");
+        });
+        await ended.catch((error) => error.message === "on purpose" || Promise.reject(error));
+        return { results };
+      },
+      async cancel({ ids }) {
+        const { cancelled, tooLate } = await client.cancelDelayed(topic, ids);
+        return { cancelled, too_late: tooLate };
+      },
+      async list() {
+        const listed = (one) => ({
+          id: one.delayId,
+          partition: one.partition,
+          due_ms: one.dueMs,
+          value: encode(one.value),
+        });
+        return { records: (await client.listDelayed(topic)).map(listed) };
+      },
+      count: async () => ({ records: await client.countDelayed(topic) }),
+    };
+    for await (const line of createInterface({ input: process.stdin })) {
+      const given = JSON.parse(line);
+      emit("answer", await commands[given.command](given));
+    }
+  },
+
   async produce() {
     const producer = client.producer(topic, {
       bufferBytes: job.buffer_bytes,

@@ -91,7 +91,7 @@ export function parseStart(start: Start): Start {
 }
 
 /** Makes a call. It waits only a moment for a topic that is unknown. */
-function call<Input extends DescMessage, Output extends DescMessage>(
+export function call<Input extends DescMessage, Output extends DescMessage>(
   connection: Connection,
   method: DescMethodUnary<Input, Output>,
   request: MessageInitShape<Input>,

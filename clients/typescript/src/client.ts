@@ -2,6 +2,7 @@ import type { DescMessage, DescService, MessageInitShape, MessageShape } from "@
 import * as admin from "./admin.js";
 import { type ClientOptions, Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
+import * as delays from "./delays.js";
 import { parse } from "./options.js";
 import { Producer } from "./producer.js";
 import { Reader, type ReadOptions } from "./reader.js";
@@ -158,6 +159,21 @@ export class Client {
   /** Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics. */
   retryDeadRecords(group: string, topic?: string): Promise<number> {
     return admin.retryDeadRecords(this.#connection, group, topic);
+  }
+
+  /** Cancels the delayed records that have this id, or one of these ids. */
+  async cancelDelayed(topic: string, ids: string | Iterable<string>): Promise<delays.Cancellation> {
+    return delays.cancel(this.#connection, topic, typeof ids === "string" ? [ids] : [...ids]);
+  }
+
+  /** Returns records that wait, the next one first. Omits those of open transactions. */
+  listDelayed(topic: string, options: delays.ListDelayedOptions = {}): Promise<delays.DelayedRecord[]> {
+    return delays.list(this.#connection, topic, options);
+  }
+
+  /** Returns the number of records that wait, with those of open transactions. */
+  countDelayed(topic: string): Promise<number> {
+    return delays.count(this.#connection, topic);
   }
 
   /** Returns the calls of a service, such as `AdminService` of `thalweg/v1/admin`, with this client's credentials. */

@@ -13,9 +13,16 @@ import {
 } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
 import { type Link, openLink, type Pems } from "./channel.js";
-import { asThalwegError, copyOf, fromStatus, ThalwegError } from "./error.js";
+import { asThalwegError, copyOf, fromAck, fromStatus, ThalwegError } from "./error.js";
 import { FailureLog } from "./failure-log.js";
 import type { SubscribeRequestSchema } from "./gen/thalweg/v1/group_pb.js";
+import {
+  type ProduceRequestSchema,
+  type ProduceResponse,
+  ProducerService,
+  type ProduceStreamAck,
+  type ProduceStreamResponse,
+} from "./gen/thalweg/v1/producer_pb.js";
 import { parse } from "./options.js";
 import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "./waiting.js";
 
@@ -142,15 +149,39 @@ export class Connection {
     method: DescMethodUnary<Input, Output>,
     request: MessageInitShape<Input>,
     deadline: number = now() + this.timeoutMs,
-    { signal, onRetry }: Control = {},
+    control: Control = {},
   ): Promise<MessageShape<Output>> {
     const payload = serialize(method.input, request);
+    const attempt = async (limit: number) =>
+      fromBinary(method.output, await this.#attempt(method, payload, limit, control.signal));
+    return this.#retry(method, attempt, deadline, control);
+  }
+
+  /**
+   * Writes with a delay or a condition, and retries like `call`. An old broker would ignore them, so each attempt opens
+   * a stream and asks its broker. An earlier call cannot do that, because a proxy may send each call to another broker.
+   */
+  async checkedProduce(
+    produce: MessageInitShape<typeof ProduceRequestSchema>,
+    deadline: number,
+    control: Control,
+  ): Promise<ProduceResponse> {
+    const method = ProducerService.method.produceStream;
+    const payload = serialize(method.input, { produce });
+    return this.#retry(method, (limit) => this.#attemptOnStream(payload, limit, control.signal), deadline, control);
+  }
+
+  async #retry<T>(
+    method: Named,
+    attempt: (deadline: number) => Promise<T>,
+    deadline: number,
+    { signal, onRetry }: Control,
+  ): Promise<T> {
     let warnAt = now() + WARN_AFTER_MS;
     let cause: ThalwegError | undefined;
     for (let failures = 1; ; failures++) {
       try {
-        const limit = Math.min(deadline, now() + ATTEMPT_TIMEOUT_MS);
-        return fromBinary(method.output, await this.#attempt(method, payload, limit, signal));
+        return await attempt(Math.min(deadline, now() + ATTEMPT_TIMEOUT_MS));
       } catch (thrown) {
         const error = asThalwegError(thrown);
         const maybeWritten = error.maybeWritten || (cause?.maybeWritten ?? false);
@@ -174,12 +205,54 @@ export class Connection {
     return fromBinary(method.output, await this.#attempt(method, serialize(method.input, request), deadline));
   }
 
-  async #attempt(method: Named, payload: Buffer, deadline: number, signal?: AbortSignal): Promise<Buffer> {
+  async #metadataUntil(deadline: number): Promise<grpc.Metadata> {
     const slow = () =>
       new ThalwegError("UNAUTHENTICATED", "the token's function has not returned", { retriable: true });
-    const metadata = await (this.#token
-      ? within(this.#metadata(), { timeoutMs: deadline - now() }, slow)
-      : new grpc.Metadata());
+    return this.#token ? within(this.#metadata(), { timeoutMs: deadline - now() }, slow) : new grpc.Metadata();
+  }
+
+  async #attemptOnStream(payload: Buffer, deadline: number, signal?: AbortSignal): Promise<ProduceResponse> {
+    const metadata = await this.#metadataUntil(deadline);
+    if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
+    const [link, method] = [this.#link(), ProducerService.method.produceStream];
+    const stream = link.channel.makeBidiStreamRequest(
+      path(method),
+      (bytes: Buffer) => bytes,
+      (bytes) => fromBinary(method.output, bytes),
+      metadata,
+      { deadline: Date.now() + deadline - now() },
+    );
+    let failure: ThalwegError | undefined;
+    let outcome: ProduceStreamAck["outcome"] | undefined;
+    let isSent = false;
+    const forget = after(Number.POSITIVE_INFINITY, [signal, this.#closed.signal], () => {
+      failure ??= new ThalwegError("CLOSED", "the call was cancelled");
+      stream.cancel();
+    });
+    stream.on("data", ({ event }: ProduceStreamResponse) => {
+      if (event.case === "ack") outcome = event.value.outcome;
+      if (event.case !== "opened") return;
+      isSent = event.value.acceptsDelaysAndConditions;
+      if (isSent) stream.write(payload);
+      else failure = new ThalwegError("UNSUPPORTED", "delays and expected offsets need a broker of version 0.10");
+      stream.end();
+    });
+    // A stream that is not read to its end is reset, and servers limit the rate of resets.
+    await new Promise<void>((resolve) => {
+      stream.on("end", resolve).on("error", (status: grpc.ServiceError) => {
+        failure ??= this.failed(link, status);
+        resolve();
+      });
+    });
+    forget();
+    if (outcome?.case === "response") return outcome.value;
+    if (outcome?.case === "error") throw fromAck(outcome.value);
+    failure ??= new ThalwegError("CONNECTION_FAILED", `${link.name}: the stream has ended`, { retriable: true });
+    throw Object.assign(failure, { maybeWritten: isSent });
+  }
+
+  async #attempt(method: Named, payload: Buffer, deadline: number, signal?: AbortSignal): Promise<Buffer> {
+    const metadata = await this.#metadataUntil(deadline);
     if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
     const link = this.#link();
     const options = { deadline: Date.now() + deadline - now() };

@@ -24,6 +24,22 @@ export class ThalwegError extends Error {
   }
 }
 
+/** The error OFFSET_CONFLICT: the partition does not end at the expected offset, and nothing was written. */
+export class OffsetConflict extends ThalwegError {
+  /** The offset that the partition's next record gets. */
+  readonly endOffset: number;
+
+  constructor(text: string, endOffset: number, maybeWritten = false) {
+    super("OFFSET_CONFLICT", text, { maybeWritten });
+    this.endOffset = endOffset;
+  }
+}
+
+/** Returns the error of a message that the client refuses. */
+export function invalid(text: string): ThalwegError {
+  return new ThalwegError("INVALID_REQUEST", text);
+}
+
 /** Throw it in a handler if further attempts cannot succeed, for example because the record is malformed. */
 export class PermanentError extends Error {
   override readonly name: string = "PermanentError";
@@ -53,7 +69,9 @@ export class Retry extends Error {
 /** Returns an equal error that the caller may change. */
 export function copyOf(error: ThalwegError): ThalwegError {
   const { code, retriable, maybeWritten, cause } = error;
-  return new ThalwegError(code, error.message.slice(code.length + 2), {
+  const text = error.message.slice(code.length + 2);
+  if (error instanceof OffsetConflict) return new OffsetConflict(text, error.endOffset, maybeWritten);
+  return new ThalwegError(code, text, {
     retriable,
     maybeWritten,
     ...(cause ? { cause } : {}),
@@ -92,7 +110,18 @@ export function fromStatus(failure: ServiceError, address: string): ThalwegError
 
 /** Converts an error that is a field of an answer. */
 export function fromField(error: ErrorField): ThalwegError {
+  if (error.code === ErrorCode.OFFSET_CONFLICT) return new OffsetConflict(error.message, Number(error.endOffset));
   return new ThalwegError(ErrorCode[error.code] ?? String(error.code), error.message, { retriable: error.retriable });
+}
+
+/** With these retriable codes, the broker has written nothing. */
+const NOT_WRITTEN = ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED"];
+
+/** Converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count. */
+export function fromAck(field: ErrorField): ThalwegError {
+  const error = fromField(field);
+  error.maybeWritten = error.retriable && !hasCode(error, ...NOT_WRITTEN) && !field.notLeader;
+  return error;
 }
 
 /** Refuses the result of a function with `yield`, none of whose code has run. Its record would be committed. */

@@ -8,10 +8,11 @@ export type { Partition, PartitionLag, Queue, QueuePartition, Start, Topic, Topi
 export { Client } from "./client.js";
 export type { ClientOptions, Logger } from "./connection.js";
 export type { Consumer } from "./consumer.js";
-export { PermanentError, Reject, Retry, ThalwegError } from "./error.js";
+export type { Cancellation, DelayedRecord, ListDelayedOptions } from "./delays.js";
+export { OffsetConflict, PermanentError, Reject, Retry, ThalwegError } from "./error.js";
 export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
-export type { DeliveryCallback, Producer } from "./producer.js";
+export type { DeliveryCallback, Producer, SendAllOptions } from "./producer.js";
 export type { ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";

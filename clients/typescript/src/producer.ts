@@ -1,10 +1,16 @@
 import { ThalwegError } from "./error.js";
 import type { Message, Position } from "./record.js";
 import type { Sender } from "./sender.js";
-import type { WaitOptions } from "./waiting.js";
+import { parseWait, type WaitOptions } from "./waiting.js";
 
 /** Gets the failure of a message, or null and its position. */
 export type DeliveryCallback = (error: ThalwegError | null, position?: Position) => void;
+
+/** Options of `sendAll`. */
+export interface SendAllOptions {
+  /** Where the partition must end: the offset after its last record. */
+  expectedOffset: number;
+}
 
 /** Writes records to one topic, each once. Within a partition they keep the order of the calls. */
 export class Producer {
@@ -23,6 +29,19 @@ export class Producer {
    */
   send(message: Message, options?: WaitOptions): Promise<Position> {
     return this.#sender.send(this.#topic, message, options);
+  }
+
+  /**
+   * Writes all messages to one partition if it ends at `expectedOffset`. Otherwise it writes none, and throws
+   * `OffsetConflict`. Returns the position of the first message. Together the messages must fit the topic's
+   * `max.message.bytes`.
+   */
+  async sendAll(
+    messages: Iterable<Message>,
+    { expectedOffset, ...wait }: SendAllOptions & WaitOptions,
+  ): Promise<Position> {
+    parseWait(wait);
+    return this.#sender.sendAll(this.#topic, messages, expectedOffset, wait);
   }
 
   /**

@@ -22,12 +22,29 @@ export interface Message {
   partition?: number;
   /** Milliseconds since the Unix epoch. Default: the time at which the broker gets the message. */
   timestampMs?: number;
+  /**
+   * How long the cluster keeps the message before it appears in the topic. At most 366 days. Give at most one of
+   * `delayMs`, `deliverAt` and `expectedOffset`.
+   */
+  delayMs?: number;
+  /** When the message appears in the topic. A number counts milliseconds since the Unix epoch. */
+  deliverAt?: Date | number;
+  /** The id for `cancelDelayed`, of at most 249 bytes. Messages may share it. Default: a new id. */
+  delayId?: string;
+  /**
+   * Where the partition must end: the offset after its last record. Otherwise the message fails with `OffsetConflict`.
+   * It needs a key, a partition, or a topic with one partition.
+   */
+  expectedOffset?: number;
 }
 
-/** The place of a written record. The offset is -1 if the broker recognised a retry but forgot its offset. */
+/** The place of a written record. */
 export interface Position {
   partition: number;
+  /** It is -1 if the record is delayed, or if the broker recognised a retry but forgot its offset. */
   offset: number;
+  /** The id of a delayed record. */
+  delayId?: string;
 }
 
 /** A partition of a topic. */
@@ -112,10 +129,13 @@ export function decode({ topic, partition, data }: PartitionData): ConsumerRecor
   return data.case === "records" ? data.value.records.map((one) => new ConsumerRecord(topic, partition, one)) : [];
 }
 
+const DELAY_FIELDS = ["delayMs", "deliverAt", "delayId"] as const;
+const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...DELAY_FIELDS, "expectedOffset"] as const;
+
 /** Copies a message, so that the caller may reuse its buffers. Adds a trace context unless it has one. */
-export function encode(message: Message, own?: Span): WireRecord {
+export function encode(message: Message, own?: Span, added?: Header<Data>[]): WireRecord {
   if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
-  checkNames(message, "value", "key", "headers", "partition", "timestampMs");
+  checkNames(message, ...FIELDS);
   const given = message.headers ?? [];
   const headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
   const span = own?.spanContext() ?? trace.getSpanContext(context.active());
@@ -124,6 +144,7 @@ export function encode(message: Message, own?: Span): WireRecord {
     const state = span.traceState?.serialize();
     if (state) headers.push(["tracestate", state]);
   }
+  if (added) headers.push(...added);
   return {
     $typeName: "thalweg.v1.Record",
     key: copy(message.key),

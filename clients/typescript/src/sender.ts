@@ -2,7 +2,8 @@ import { setMaxListeners } from "node:events";
 import type { Span } from "@opentelemetry/api";
 import { METADATA_AGE_MS, metadata } from "./admin.js";
 import type { Connection, Control } from "./connection.js";
-import { asThalwegError, copyOf, hasCode, ThalwegError } from "./error.js";
+import { delayHeaders } from "./delays.js";
+import { asThalwegError, copyOf, hasCode, invalid, OffsetConflict, ThalwegError } from "./error.js";
 import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import { ProducerService } from "./gen/thalweg/v1/producer_pb.js";
 import { parse, toNumber } from "./options.js";
@@ -44,8 +45,8 @@ export interface Identity {
   producerEpoch: number;
 }
 
-/** The offset or the failure of each record of a batch. */
-type Outcomes = (number | ThalwegError)[];
+/** The offset, the id of a delay, or the failure of each record of a batch. */
+type Outcomes = (number | string | ThalwegError)[];
 
 class Batch {
   readonly created = now();
@@ -54,6 +55,8 @@ class Batch {
   readonly watched = new Map<number, Entry>();
   size = 0;
   isHurried = false;
+  /** The expected offset of a conditional write, which is a batch of its own. */
+  expected: number | undefined;
   /** The first failure of a record that is not awaited. */
   failure: ThalwegError | undefined;
   end!: (outcomes: Outcomes) => void;
@@ -62,10 +65,11 @@ class Batch {
   });
 }
 
-/** The batches of one partition. One task writes them, one after the other. */
+/** The ordinary or the delayed batches of one partition. One task writes them, one after the other. */
 interface Queue {
   topic: TopicState;
   partition: number;
+  isDelayed: boolean;
   control: Control;
   waiting: Batch[];
   /** The newest batch, until the queue is idle. */
@@ -88,6 +92,7 @@ interface TopicState {
   online: number[];
   /** Selects the one that gets the records without a key. It changes with each batch. */
   sticky: number;
+  /** The key is the partition, or `~partition` for its delayed records. */
   queues: Map<number, Queue>;
 }
 
@@ -96,11 +101,19 @@ interface Waiter {
   report?: (outcome: Position | ThalwegError) => void;
 }
 
+/** The expected offset of a conditional write, and its records after the first one. */
+interface Condition {
+  expected: number;
+  rest: WireRecord[];
+}
+
 /** A record on its way into a batch. */
 interface Entry {
   topic: string;
   partition: number | undefined;
   record: WireRecord;
+  isDelayed: boolean;
+  condition: Condition | undefined;
   size: number;
   span: Span | undefined;
   /** When the caller began to wait. */
@@ -171,12 +184,28 @@ export class Sender {
     this.#topics.set(name, Object.assign(topic, { partitions, online, lookedUpAt: now() }));
   }
 
+  /** Writes messages with one expected offset. Returns the position of the first one. */
+  async sendAll(
+    topic: string,
+    messages: Iterable<Message>,
+    expected: number,
+    options?: WaitOptions,
+  ): Promise<Position> {
+    const all = [...messages];
+    const [first, ...rest] = all;
+    if (!first || all.some((one) => delayHeaders(one) || one.expectedOffset != null)) {
+      throw invalid("sendAll needs at least one message, and none with a delay or an expectedOffset");
+    }
+    if (rest.some((one) => one.partition !== first.partition)) throw invalid("the messages name different partitions");
+    return this.send(topic, { ...first, expectedOffset: toNumber("expectedOffset", expected) }, options, rest);
+  }
+
   /** Adds a message to its batch, and waits for the acknowledgement. */
-  async send(topic: string, message: Message, options?: WaitOptions): Promise<Position> {
+  async send(topic: string, message: Message, options?: WaitOptions, rest?: Message[]): Promise<Position> {
     const waiter: Waiter = {};
     const outcome = new Promise<Position>((resolve, reject) => {
       waiter.report = (one) => (one instanceof ThalwegError ? reject(one) : resolve(one));
-      this.enqueue(topic, message, waiter)?.catch((error) => {
+      this.enqueue(topic, message, waiter, rest)?.catch((error) => {
         if (!waiter.report) this.#connection.failures.add(1, topic, error);
         reject(error);
       });
@@ -188,14 +217,27 @@ export class Sender {
     });
   }
 
-  /** Adds a message to its batch. Returns a promise only if the caller must wait. */
-  enqueue(topic: string, message: Message, waiter?: Waiter): Promise<void> | undefined {
+  /**
+   * Adds a message to its batch. Returns a promise only if the caller must wait. `rest` has the further messages of a
+   * conditional write.
+   */
+  enqueue(topic: string, message: Message, waiter?: Waiter, rest?: Message[]): Promise<void> | undefined {
     const span = startSend(topic);
     let entry: Entry;
     try {
       if (this.#isClosed || this.#connection.isClosing) throw new ThalwegError("CLOSED", "the producer is closed");
-      const record = encode(message, span);
-      const size = dataBytes(record) + RECORD_OVERHEAD + HEADER_OVERHEAD * record.headers.length;
+      const added = message ? delayHeaders(message) : undefined;
+      const record = encode(message, span, added);
+      let size = bufferBytes(record);
+      let condition: Condition | undefined;
+      if (message.expectedOffset != null) {
+        const expected = toNumber("expectedOffset", message.expectedOffset);
+        if (!Number.isSafeInteger(expected) || expected < 0) {
+          throw invalid(`expectedOffset must be an integer from 0 on, not ${expected}`);
+        }
+        condition = { expected, rest: rest?.map((one) => encode(one, span)) ?? [] };
+        for (const one of condition.rest) size += bufferBytes(one);
+      }
       const limit = Math.min(this.#bufferBytes, MAX_RECORD_BYTES);
       if (size > limit) {
         throw new ThalwegError(
@@ -204,12 +246,23 @@ export class Sender {
         );
       }
       const partition = message.partition == null ? undefined : toNumber("partition", message.partition);
-      entry = { topic, partition, record, size, span, began: 0, waiter, control: this.#control };
+      entry = {
+        topic,
+        partition,
+        record,
+        isDelayed: !!added,
+        condition,
+        size,
+        span,
+        began: 0,
+        waiter,
+        control: this.#control,
+      };
+      if (!this.#line && this.#tryAdd(entry)) return turnOfEventLoop();
     } catch (error) {
       endSend(span, error);
       throw error;
     }
-    if (!this.#line && this.#tryAdd(entry)) return turnOfEventLoop();
     entry.began = now();
     this.#connection.failures.buffer(1);
     const added = Promise.resolve(this.#line).then(() => this.#addLater(entry));
@@ -265,38 +318,49 @@ export class Sender {
     if (!topic || this.#usedBytes + entry.size > this.#bufferBytes) return false;
     const { key } = entry.record;
     const partition = entry.partition ?? (key ? partitionForKey(key, topic.partitions) : keyless(topic));
-    const batch = this.#batchFor(topic, partition, entry.size);
+    const rest = entry.condition?.rest;
+    if (rest && entry.partition === undefined && topic.partitions > 1) {
+      if (!key || rest.some((one) => !one.key || partitionForKey(one.key, topic.partitions) !== partition)) {
+        throw invalid("an expected offset needs a partition, or keys that all have the same one");
+      }
+    }
+    const batch = this.#batchFor(topic, partition, entry);
     const index = batch.records.push(entry.record) - 1;
+    if (rest) for (const one of rest) batch.records.push(one);
     batch.size += entry.size;
     this.#usedBytes += entry.size;
-    this.#connection.failures.buffer(1);
+    this.#connection.failures.buffer(1 + (rest?.length ?? 0));
     if (entry.waiter || entry.span) batch.watched.set(index, entry);
     return true;
   }
 
-  #batchFor(topic: TopicState, partition: number, size: number): Batch {
-    let queue = topic.queues.get(partition);
+  #batchFor(topic: TopicState, partition: number, { size, isDelayed, condition }: Entry): Batch {
+    const lane = isDelayed ? ~partition : partition;
+    let queue = topic.queues.get(lane);
     if (!queue) {
       queue = {
         topic,
         partition,
+        isDelayed,
         control: this.#control,
         waiting: [],
         hurry: new Notifier(),
         sequence: 0,
         isInDoubt: false,
       };
-      topic.queues.set(partition, queue);
+      topic.queues.set(lane, queue);
     }
     const open = queue.waiting.at(-1);
     if (open) {
       // All records of a batch share its deadline, so an old batch takes no further ones.
       const isYoung = now() - open.created <= this.#lingerMs + this.timeoutMs / 100;
-      if (isYoung && open.size + size <= BATCH_BYTES) return open;
+      if (isYoung && open.size + size <= BATCH_BYTES && !condition && open.expected === undefined) return open;
       leaveSticky(queue);
       queue.hurry.notify();
     }
     const batch = new Batch();
+    batch.expected = condition?.expected;
+    batch.isHurried = !!condition;
     if (batch.created - topic.lookedUpAt > METADATA_AGE_MS) {
       topic.lookedUpAt = batch.created;
       // After a failure, the old number of partitions stays.
@@ -318,7 +382,8 @@ export class Sender {
       queue.waiting.shift();
       queue.writingSince = now();
       leaveSticky(queue);
-      this.#finish(queue, batch, await this.#write(queue, batch.records, batch.created + this.timeoutMs));
+      const deadline = batch.created + this.timeoutMs;
+      this.#finish(queue, batch, await this.#write(queue, batch.records, deadline, batch.expected));
     }
     queue.last = undefined;
     queue.writingSince = undefined;
@@ -327,7 +392,10 @@ export class Sender {
   #finish({ topic, partition }: Queue, batch: Batch, outcomes: Outcomes): void {
     let unawaited = 0;
     for (const [index, outcome] of outcomes.entries()) {
-      if (typeof outcome === "number" || (batch.watched.get(index)?.waiter?.report && !this.transactionalId)) continue;
+      if (typeof outcome !== "object") continue;
+      // The records of a conditional write share the waiter of the first one.
+      const waiter = batch.watched.get(batch.expected === undefined ? index : 0)?.waiter;
+      if (waiter?.report && !this.transactionalId) continue;
       batch.failure ??= outcome;
       unawaited++;
     }
@@ -338,23 +406,26 @@ export class Sender {
     this.#connection.failures.buffer(-outcomes.length);
     if (batch.failure && !this.transactionalId) this.#connection.failures.add(unawaited, topic.name, batch.failure);
     for (const [index, { span, waiter }] of batch.watched) {
-      const offset = outcomes[index] as number | ThalwegError;
-      endSend(span, offset, typeof offset === "number" ? { partition, offset } : undefined);
-      waiter?.report?.(typeof offset === "number" ? { partition, offset } : offset);
+      const outcome = outcomes[index] as Outcomes[number];
+      let position: Position | undefined;
+      if (typeof outcome === "number") position = { partition, offset: outcome };
+      else if (typeof outcome === "string") position = { partition, offset: -1, delayId: outcome };
+      endSend(span, outcome, position);
+      waiter?.report?.(position ?? (outcome as ThalwegError));
     }
     batch.end(outcomes);
     this.#room.notify();
   }
 
   /** Writes a batch. If the broker refuses a record of it, writes its halves, so that the record fails alone. */
-  async #write(queue: Queue, records: WireRecord[], deadline: number): Promise<Outcomes> {
+  async #write(queue: Queue, records: WireRecord[], deadline: number, expected?: number): Promise<Outcomes> {
     try {
-      return await this.#writeOnce(queue, records, deadline);
+      return await this.#writeOnce(queue, records, deadline, expected);
     } catch (thrown) {
       const { signal } = queue.control;
       let error = asThalwegError(thrown);
       if (signal?.aborted) error = Object.assign(copyOf(signal.reason), { maybeWritten: error.maybeWritten });
-      if (!hasCode(error, ...INVALID_RECORD) || error.maybeWritten || records.length === 1) {
+      if (!hasCode(error, ...INVALID_RECORD) || error.maybeWritten || records.length === 1 || expected !== undefined) {
         return records.map(() => error);
       }
     }
@@ -362,7 +433,7 @@ export class Sender {
     return first.concat(await this.#write(queue, records.slice(records.length >> 1), deadline));
   }
 
-  async #writeOnce(queue: Queue, records: WireRecord[], deadline: number): Promise<Outcomes> {
+  async #writeOnce(queue: Queue, records: WireRecord[], deadline: number, expected?: number): Promise<Outcomes> {
     if (now() >= deadline) {
       throw this.timedOut("REQUEST_TIMED_OUT", `earlier records of the partition took ${this.timeoutMs} ms`);
     }
@@ -377,17 +448,23 @@ export class Sender {
       payload: { case: "records" as const, value: { records } },
       producer: { ...queue.identity, sequence: queue.sequence },
       transactionalId: this.transactionalId,
+      delay: queue.isDelayed ? {} : undefined,
+      expectedOffset: expected === undefined ? undefined : BigInt(expected),
     };
-    let offsets: number[];
+    let offsets: Outcomes;
     try {
-      const answer = await this.#connection.call(ProducerService.method.produce, request, deadline, queue.control);
-      offsets = answer.positions.map((position) => Number(position.offset));
+      const answer = await (queue.isDelayed || expected !== undefined
+        ? this.#connection.checkedProduce(request, deadline, queue.control)
+        : this.#connection.call(ProducerService.method.produce, request, deadline, queue.control));
+      offsets = queue.isDelayed ? answer.delayIds : answer.positions.map((position) => Number(position.offset));
     } catch (thrown) {
       const error = asThalwegError(thrown);
       if (error.code !== "DUPLICATE_SEQUENCE") {
         queue.isInDoubt = !this.transactionalId && (hasCode(error, ...SEQUENCE_LOST) || error.maybeWritten);
         if (queue.isInDoubt && !error.maybeWritten && queue.sequence > 0)
-          return this.#writeOnce(queue, records, deadline);
+          return this.#writeOnce(queue, records, deadline, expected);
+        // The broker would have recognised an earlier attempt that it has written.
+        if (error instanceof OffsetConflict && error.endOffset > (expected ?? 0)) error.maybeWritten = false;
         throw error;
       }
       offsets = records.map(() => -1);
@@ -470,6 +547,11 @@ export class Sender {
       await this.giveUp(this.timedOut("CLOSED", "the producer was closed before the acknowledgement"));
     }
   }
+}
+
+/** The bytes that a record counts in the buffer. */
+function bufferBytes(record: WireRecord): number {
+  return dataBytes(record) + RECORD_OVERHEAD + HEADER_OVERHEAD * record.headers.length;
 }
 
 /** A partition whose write takes longer gets no further records without a key. */

@@ -13,6 +13,7 @@ import {
 import type { CommitOffsetsRequestSchema } from "./gen/thalweg/v1/group_pb.js";
 import { TransactionOutcome, TransactionService } from "./gen/thalweg/v1/transaction_pb.js";
 import { toNumber } from "./options.js";
+import type { SendAllOptions } from "./producer.js";
 import type { Message, Position } from "./record.js";
 import { type Identity, type ProducerOptions, SEQUENCE_LOST, Sender } from "./sender.js";
 import { after, now, parseWait, type WaitOptions, within } from "./waiting.js";
@@ -44,6 +45,8 @@ export interface Transaction {
   enqueue(topic: string, message: Message): Promise<void>;
   /** Adds a message, and waits until the broker has it. It counts only after the commit. */
   send(topic: string, message: Message): Promise<Position>;
+  /** Adds messages, as `Producer.sendAll` does. After a conflict, the commit fails. */
+  sendAll(topic: string, messages: Iterable<Message>, options: SendAllOptions): Promise<Position>;
 }
 
 /** A promise that knows whether anything has asked for its outcome. */
@@ -186,6 +189,8 @@ export class TransactionalProducer {
         result = await fill({
           enqueue: (topic, message) => sends.add(() => sender.enqueue(topic, message)),
           send: (topic, message) => sends.add(() => sender.send(topic, message)) as Promise<Position>,
+          sendAll: (topic, messages, options) =>
+            sends.add(() => sender.sendAll(topic, messages, options.expectedOffset)) as Promise<Position>,
         });
         checkFinished(result);
       } finally {

@@ -3,27 +3,32 @@
 from ._admin import Partition, PartitionLag, Queue, QueuePartition, Topic
 from ._client import Client
 from ._consumer import Consumer
+from ._delays import Cancellation
 from ._delivery import Delivery
-from ._errors import Error, InvalidRecord, PermanentError, Reject, Retry
-from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
+from ._errors import Error, InvalidRecord, OffsetConflict, PermanentError, Reject, Retry
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions, SendOptions
 from ._partitioner import partition_for_key
 from ._producer import Producer
-from ._records import Job, Position, Record, TopicPartition
+from ._records import DelayedRecord, Job, Message, Position, Record, TopicPartition
 from ._schemas import Schema, SchemaReference
 from ._subscription import Health
 from ._transaction import Transaction, TransactionalProducer
 from ._worker import Worker
 
 __all__ = [
+    "Cancellation",
     "Client",
     "ClientOptions",
     "Consumer",
     "ConsumerOptions",
+    "DelayedRecord",
     "Delivery",
     "Error",
     "Health",
     "InvalidRecord",
     "Job",
+    "Message",
+    "OffsetConflict",
     "Partition",
     "PartitionLag",
     "PermanentError",
@@ -39,6 +44,7 @@ __all__ = [
     "RunOptions",
     "Schema",
     "SchemaReference",
+    "SendOptions",
     "Topic",
     "TopicPartition",
     "Transaction",

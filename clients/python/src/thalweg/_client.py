@@ -3,22 +3,23 @@
 import atexit
 import math
 import weakref
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, TypeVar, cast, overload
 
 from google.protobuf.message import Message
 from typing_extensions import Self, Unpack
 
-from . import _admin
+from . import _admin, _delays
 from ._admin import PartitionLag, Queue, ResetTarget, Topic
 from ._connection import Connection
 from ._consumer import Consumer
+from ._delays import Cancellation
 from ._errors import Error, log
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._producer import Producer
 from ._reader import Reader
-from ._records import Record
+from ._records import DelayedRecord, Record
 from ._schemas import Schema, Schemas, decoding, encoding
 from ._sender import Sender
 from ._stubs import StubChannel
@@ -164,6 +165,18 @@ class Client:
     def retry_dead_records(self, group: str, topic: str | None = None) -> int:
         """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
         return _admin.retry_dead_records(self._connection, group, topic)
+
+    def cancel_delayed(self, topic: str, ids: str | Iterable[str]) -> Cancellation:
+        """Cancels the delayed records that have this id, or one of these ids."""
+        return _delays.cancel(self._connection, topic, ids)
+
+    def list_delayed(self, topic: str, *, delay_id: str | None = None, limit: int = 100) -> list[DelayedRecord]:
+        """Returns up to `limit` records that wait, the next one first. Omits those of open transactions."""
+        return _delays.list_records(self._connection, topic, delay_id, limit)
+
+    def count_delayed(self, topic: str) -> int:
+        """Returns the number of records that wait, with those of open transactions."""
+        return _delays.count(self._connection, topic)
 
     def stub(self, kind: Callable[[Any], Stub]) -> Stub:
         """Returns a generated stub, such as `AdminServiceStub`, that uses this client's connection and credentials.

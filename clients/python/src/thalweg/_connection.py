@@ -1,12 +1,14 @@
 """Connections to brokers, credentials, and the retries of unary calls."""
 
 import os
+import queue
 import random
 import re
 import threading
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from os import PathLike
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -22,13 +24,17 @@ from ._environment import (
     running_calls,
     uses_gevent,
 )
-from ._errors import Error, copy, from_status, log
+from ._errors import Error, copy, from_ack, from_status, log
 from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
 from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
-from .v1 import group_pb2, queue_pb2
+from .v1 import group_pb2, producer_pb2, queue_pb2
 
 Response = TypeVar("Response", bound=Message)
+
+CHECKED_PRODUCE = "ProducerService/ProduceStream"
+"""The method of `Connection.call` for a write with a delay or a condition. It takes a `ProduceStreamRequest`, and
+returns a `ProduceResponse`."""
 
 # The time limit for one attempt of a call, in seconds.
 _ATTEMPT_TIMEOUT = 20.0
@@ -161,9 +167,10 @@ class Connection:
         deadline = began + self.timeout if deadline is None else deadline
         payload, failures, maybe_written, has_warned = request.SerializeToString(), 0, False, False
         cause: Error | None = None
+        attempt = self._attempt_on_stream if method == CHECKED_PRODUCE else self._attempt
         while True:
             try:
-                return response.FromString(self._attempt(method, payload, deadline))
+                return response.FromString(attempt(method, payload, deadline))
             except Error as error:
                 # An attempt that only ran out of time tells less than the one before.
                 cause = cause if cause and error.retriable and now() >= deadline - 0.01 else copy(error)
@@ -203,6 +210,43 @@ class Connection:
             # Another thread has closed the channel.
             self.check_usable()
             raise
+
+    def _attempt_on_stream(self, method: str, payload: bytes, deadline: float) -> bytes:
+        """Writes on a new stream, if its broker knows delays and conditions. An old broker would ignore them.
+
+        An earlier call cannot find that out, because a proxy may send each call to another broker.
+        """
+        link, metadata, is_sent = self.link(), self.metadata(), False
+        requests: queue.Queue[bytes | None] = queue.Queue()
+        try:
+            with running_calls():
+                decode, timeout = producer_pb2.ProduceStreamResponse.FromString, min(deadline - now(), _ATTEMPT_TIMEOUT)
+                call: Any = link.channel.stream_stream(f"/thalweg.v1.{method}", None, decode)
+                events = call(iter(requests.get, None), timeout=timeout, metadata=metadata)
+                if is_sent := next(events).opened.accepts_delays_and_conditions:
+                    requests.put(payload)
+                requests.put(None)
+                ack: producer_pb2.ProduceStreamAck | None = next(events).ack if is_sent else None
+                # A stream that is not read to its end is reset, and servers limit the rate of resets.
+                with suppress(grpc.RpcError):
+                    next(events, None)
+        except grpc.RpcError as status:
+            error = self.failed(link, status)
+            error.maybe_written = is_sent
+            raise error from None
+        except StopIteration:
+            raise Error("CONNECTION_FAILED", f"{link.name}: the stream has ended", True, is_sent) from None
+        except ValueError:
+            # Another thread has closed the channel.
+            self.check_usable()
+            raise
+        finally:
+            requests.put(None)
+        if ack is None:
+            raise Error("UNSUPPORTED", f"{link.name}: delays and expected offsets need a broker of version 0.10")
+        if ack.HasField("error"):
+            raise from_ack(ack.error)
+        return ack.response.SerializeToString()
 
     def subscribe(self, requests: Iterator[group_pb2.SubscribeRequest]) -> tuple[Link, Any]:
         """Opens a Subscribe stream. Returns its link, and gRPC's iterator of events, which has `cancel`."""

@@ -15,8 +15,17 @@ from .v1 import producer_pb2
 if TYPE_CHECKING:
     from ._sender import Sender
 
-Outcomes = Sequence[int | Error]
-"""The offset or the failure of each record of a batch."""
+Outcomes = Sequence[int | str | Error]
+"""The offset, the id of a delay, or the failure of each record of a batch."""
+
+
+def position(partition: int, outcome: int | str) -> Position:
+    """Converts the outcome of a written record."""
+    if isinstance(outcome, int):
+        return Position(partition, outcome)
+    delayed = Position(partition, -1)
+    delayed.delay_id = outcome
+    return delayed
 
 
 @dataclass(eq=False)
@@ -35,6 +44,7 @@ class Batch:
     # Set when the listeners have been called.
     done: threading.Event = field(default_factory=threading.Event)
     size: int = 0
+    # The number of deliveries. All records of a conditional write share one.
     count: int = 0
     is_hurried: bool = False
     # What waits for an outcome, with the index of its record.
@@ -71,7 +81,7 @@ class Delivery:
         if isinstance(outcome, Error):
             batch.sender.forget_failure(batch, self._index)
             raise outcome
-        return Position(batch.partition, outcome)
+        return position(batch.partition, outcome)
 
     def done(self) -> bool:
         """Returns whether the record is acknowledged or has failed."""

@@ -8,6 +8,9 @@ from .v1 import common_pb2
 
 log = logging.getLogger("thalweg")
 
+# With these retriable codes, the broker has written nothing.
+_NOT_WRITTEN = {"UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED"}
+
 
 class Error(Exception):
     """A failure that a server reported, or one of the client."""
@@ -28,6 +31,13 @@ class Error(Exception):
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
+
+
+class OffsetConflict(Error):
+    """The error OFFSET_CONFLICT: the partition does not end at the expected offset, and nothing was written."""
+
+    end_offset: int
+    """The offset that the partition's next record gets."""
 
 
 class PermanentError(Exception):
@@ -58,6 +68,10 @@ class Retry(Exception):
 
 def copy(error: Error) -> Error:
     """Returns an equal error without a traceback, which would keep records in memory."""
+    if isinstance(error, OffsetConflict):
+        conflict = OffsetConflict(error.code, error.message, error.retriable, error.maybe_written)
+        conflict.end_offset = error.end_offset
+        return conflict
     return Error(error.code, error.message, error.retriable, error.maybe_written)
 
 
@@ -76,4 +90,15 @@ def from_field(error: common_pb2.Error) -> Error:
     """Converts an error that is a field of an answer."""
     is_known = error.code in common_pb2.ErrorCode.values()
     name = common_pb2.ErrorCode.Name(error.code).removeprefix("ERROR_CODE_") if is_known else str(error.code)
+    if error.code == common_pb2.ERROR_CODE_OFFSET_CONFLICT:
+        conflict = OffsetConflict(name, error.message)
+        conflict.end_offset = error.end_offset
+        return conflict
     return Error(name, error.message, error.retriable)
+
+
+def from_ack(field: common_pb2.Error) -> Error:
+    """Converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count."""
+    error = from_field(field)
+    error.maybe_written = error.retriable and error.code not in _NOT_WRITTEN and not field.HasField("not_leader")
+    return error

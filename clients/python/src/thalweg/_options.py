@@ -1,7 +1,7 @@
 """The keyword arguments that `Client` and `aio.Client` share. All times are in seconds."""
 
 from collections.abc import Callable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from os import PathLike
 from typing import Literal, TypedDict
 
@@ -36,6 +36,20 @@ class ProducerOptions(TypedDict, total=False):
     """The most bytes of records without an acknowledgement. `send` waits for room. Default 32 MiB."""
     delivery_timeout: float
     """The time limit for a record in the buffer, with retries. It also limits the wait for room. Default 120."""
+
+
+class SendOptions(TypedDict, total=False):
+    """Options of one record. Give at most one of `delay`, `deliver_at` and `expected_offset`."""
+
+    delay: float | timedelta | None
+    """How long the cluster keeps the record before it appears in the topic. At most 366 days."""
+    deliver_at: datetime | int | None
+    """When the record appears in the topic. A number counts milliseconds since the Unix epoch."""
+    delay_id: str | None
+    """The id for `Client.cancel_delayed`, of at most 249 bytes. Records may share it. Default: a new id."""
+    expected_offset: int | None
+    """Where the partition must end: the offset after its last record. Otherwise the record fails with `OffsetConflict`.
+    It needs a key, a partition, or a topic with one partition."""
 
 
 class ConsumerOptions(TypedDict, total=False):

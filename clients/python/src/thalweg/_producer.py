@@ -1,9 +1,12 @@
 """The producer of one topic."""
 
-from typing_extensions import Self
+from collections.abc import Iterable
+
+from typing_extensions import Self, Unpack
 
 from ._delivery import Delivery
-from ._records import Data, Headers
+from ._options import SendOptions
+from ._records import Data, Headers, Message, to_messages
 from ._sender import Sender
 from ._waiting import deadline_in
 
@@ -25,12 +28,26 @@ class Producer:
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        **options: Unpack[SendOptions],
     ) -> Delivery:
         """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up.
 
         Records with the same key go to the same partition. Without `timestamp_ms`, the broker sets the time.
+        `SendOptions` describes `delay`, `deliver_at`, `delay_id` and `expected_offset`.
         """
-        return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms)
+        return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options)
+
+    def send_all(
+        self, records: Iterable[Data | Message], *, expected_offset: int, key: Data = None, partition: int | None = None
+    ) -> Delivery:
+        """Writes all records to one partition if it ends at `expected_offset`. Otherwise it writes none.
+
+        Records without a key of their own get `key`. The delivery has the position of the first record, or raises
+        `OffsetConflict`. Together the records must fit the topic's `max.message.bytes`.
+        """
+        (value, key, headers, timestamp_ms), *rest = to_messages(records, key, expected_offset)
+        options = SendOptions(expected_offset=expected_offset)
+        return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options, rest)
 
     def flush(self, timeout: float | None = None) -> None:
         """Waits for all earlier records. Raises the first failure that no `Delivery.result` or `flush` has raised.

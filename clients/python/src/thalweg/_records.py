@@ -9,7 +9,7 @@ from opentelemetry import trace
 from opentelemetry.context import Context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from .v1 import common_pb2, consumer_pb2, queue_pb2
+from .v1 import common_pb2, consumer_pb2, delay_pb2, queue_pb2
 
 Data = bytes | str | None
 """A key or a value to write. Text is encoded as UTF-8. None is null, which differs from an empty value."""
@@ -19,11 +19,28 @@ Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 _PROPAGATOR = TraceContextTextMapPropagator()
 
 
-class Position(NamedTuple):
-    """The place of a written record. The offset is -1 if the broker recognised a retry but forgot its offset."""
+class Message(NamedTuple):
+    """A record for `send_all` that has more than a value."""
 
+    value: Data
+    key: Data = None
+    headers: Headers = ()
+    timestamp_ms: int | None = None
+
+
+class _Place(NamedTuple):
     partition: int
     offset: int
+
+
+class Position(_Place):
+    """The `partition` and the `offset` of a written record, as a named tuple.
+
+    The offset is -1 if the record is delayed, or if the broker recognised a retry but forgot its offset.
+    """
+
+    delay_id: str | None = None
+    """The id of a delayed record. It is no item of the tuple."""
 
 
 class TopicPartition(NamedTuple):
@@ -73,6 +90,31 @@ class Job(Record):
     """Whether the record is dead if this delivery fails."""
 
 
+@dataclass(slots=True)
+class DelayedRecord(Record):
+    """A record that waits for its time. Its offset is -1."""
+
+    delay_id: str
+    due_ms: int
+    """Milliseconds since the Unix epoch."""
+    undeliverable: bool
+    """Whether the topic that the record was written to is deleted."""
+
+
+def to_messages(records: Iterable[Data | Message], key: Data, expected_offset: int) -> list[Message]:
+    """Checks and converts the arguments of `send_all`. The headers of the result can be read more than once."""
+    if isinstance(records, str | bytes | Message) or expected_offset is None:
+        raise TypeError("send_all needs a list of records, and a number as expected_offset")
+    messages = []
+    for one in records:
+        value, own_key, headers, timestamp_ms = one if isinstance(one, Message) else Message(one)
+        headers = headers if isinstance(headers, Mapping) else list(headers)
+        messages.append(Message(value, key if own_key is None else own_key, headers, timestamp_ms))
+    if not messages:
+        raise ValueError("send_all needs at least one record")
+    return messages
+
+
 def to_bytes(data: Data) -> bytes | None:
     """Encodes text, and refuses types that have no single encoding."""
     if data is None or isinstance(data, bytes):
@@ -98,6 +140,12 @@ def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2
     return encoded
 
 
+def encode(message: Message, span: trace.Span | None) -> common_pb2.Record:
+    """Converts a record to write."""
+    key, value, headers = to_bytes(message.key), to_bytes(message.value), encode_headers(message.headers, span)
+    return common_pb2.Record(key=key, value=value, headers=headers, timestamp_ms=message.timestamp_ms)
+
+
 def decode(data: consumer_pb2.PartitionData) -> list[Record]:
     """Converts the records of one partition."""
     return _decode(data.topic, data.partition, data.records.records)
@@ -110,6 +158,13 @@ def decode_jobs(delivery: queue_pb2.Delivery) -> list[Job]:
         Job(one.topic, one.partition, one.offset, one.timestamp_ms, one.key, one.value, one.headers, count, is_last)
         for one in _decode(delivery.topic, delivery.partition, delivery.records)
     ]
+
+
+def decode_delayed(topic: str, delayed: delay_pb2.DelayedRecord) -> DelayedRecord:
+    """Converts a record that waits."""
+    [one] = _decode(topic, delayed.partition, [delayed.record])
+    more = delayed.id, delayed.due_ms, delayed.undeliverable
+    return DelayedRecord(topic, one.partition, -1, one.timestamp_ms, one.key, one.value, one.headers, *more)
 
 
 def _decode(topic: str, partition: int, records: Iterable[common_pb2.Record]) -> list[Record]:

@@ -1,6 +1,7 @@
 """Collects records in batches, and writes each batch once.
 
-Each partition has a queue of batches, and at most one request under way. A pool of threads serves the queues.
+Each partition has a queue of batches, and a second one for delayed records. A queue has its own sequence, and at most
+one request under way. A pool of threads serves the queues.
 The threads live only while there are batches. They are no daemons, so a process that ends waits for them, also a child
 of multiprocessing.
 """
@@ -13,18 +14,18 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from . import _admin, _tracing
-from ._connection import Connection
-from ._delivery import Batch, Delivery, Outcomes
+from . import _admin, _delays, _tracing
+from ._connection import CHECKED_PRODUCE, Connection
+from ._delivery import Batch, Delivery, Outcomes, position
 from ._environment import before_termination, has_program_ended, start_thread
-from ._errors import Error, copy, log
-from ._options import ProducerOptions, check_names
+from ._errors import Error, OffsetConflict, copy, log
+from ._options import ProducerOptions, SendOptions, check_names
 from ._partitioner import partition_for_key
-from ._records import Data, Headers, Position, encode_headers, to_bytes
+from ._records import Data, Headers, Message, encode, encode_headers, to_bytes
 from ._waiting import STEP, Cancelled, Line, after_fork, holding, now, sleep_until, wait
 from .v1 import common_pb2, producer_pb2
 
@@ -79,6 +80,14 @@ class _Topic:
         online = self.online
         return online[self.sticky % len(online)]
 
+    def common_partition(self, keys: list[bytes | None]) -> int:
+        """Returns the partition for a conditional write that names none."""
+        found = {None if key is None else partition_for_key(key, self.partitions) for key in keys}
+        partition = 0 if self.partitions == 1 else found.pop() if len(found) == 1 else None
+        if partition is None:
+            raise Error("INVALID_REQUEST", "expected_offset needs a partition, or keys that all have the same one")
+        return partition
+
 
 class Sender:
     """The buffer and the threads of one producer."""
@@ -106,7 +115,8 @@ class Sender:
         self._room = threading.Condition(self.lock)
         # Notified when a batch should stop waiting for more records.
         self._hurry = threading.Condition(self.lock)
-        self._queues: dict[tuple[str, int], _Queue] = {}
+        # The key is the topic, the partition, and whether the records are delayed.
+        self._queues: dict[tuple[str, int, bool], _Queue] = {}
         # The oldest batch comes first, so that no batch waits for a thread beyond its deadline.
         self._due: queue.PriorityQueue[tuple[float, int, _Queue]] = queue.PriorityQueue()
         self._numbers = itertools.count()
@@ -154,11 +164,16 @@ class Sender:
         headers: Headers,
         partition: int | None,
         timestamp_ms: int | None,
+        options: SendOptions | None = None,
+        rest: Sequence[Message] = (),
         transaction: object = None,
         began: float | None = None,
         block: bool = True,
     ) -> Delivery:
-        """Adds a record to its batch. Without `block`, raises BlockingIOError if that needs a wait."""
+        """Adds a record to its batch. Without `block`, raises BlockingIOError if that needs a wait.
+
+        `rest` has the further records of a conditional write.
+        """
         span = _tracing.start_send(topic)
         try:
             # Calls are expensive here, so the usual types need none.
@@ -166,6 +181,16 @@ class Sender:
             key = None if key is None else to_bytes(key)
             encoded = encode_headers(headers, span)
             size = _RECORD_OVERHEAD + len(value or b"") + len(key or b"")
+            is_delayed, expected = False, None
+            others: Sequence[common_pb2.Record] = ()
+            if options:
+                check_names(options, SendOptions)
+                encoded += (added := _delays.headers(options))
+                is_delayed, expected = bool(added), options.get("expected_offset")
+                if expected is not None and (type(expected) is not int or expected < 0):
+                    raise Error("INVALID_REQUEST", f"expected_offset must be an integer from 0 on, not {expected!r}")
+                others = [encode(one, span) for one in rest]
+                size += sum(_RECORD_OVERHEAD + _HEADER_OVERHEAD * len(one.headers) + one.ByteSize() for one in others)
             for header in encoded:
                 size += _HEADER_OVERHEAD + header.ByteSize()
             if size > self._buffer_bytes or size > _MAX_RECORD_BYTES:
@@ -176,7 +201,9 @@ class Sender:
                 if not block:
                     raise BlockingIOError
                 known = self.look_up(topic, began or now())
-            if partition is None:
+            if partition is None and expected is not None:
+                partition = known.common_partition([key, *(to_bytes(one.key) for one in rest)])
+            elif partition is None:
                 partition = known.keyless() if key is None else partition_for_key(key, known.partitions)
             elif not 0 <= partition < known.partitions:
                 raise Error("UNKNOWN_PARTITION", f"topic {topic} has the partitions 0 to {known.partitions - 1}")
@@ -187,13 +214,15 @@ class Sender:
                     raise Error("CLOSED", "the producer is closed")
                 if transaction is not self._transaction:
                     raise Error("CLOSED", "the transaction has ended")
-                waiting = self._queues.get((topic, partition))
-                batch = waiting.batches[-1] if waiting and waiting.batches else None
+                waiting = self._queues.get((topic, partition, is_delayed))
+                batch = waiting.batches[-1] if waiting and waiting.batches and expected is None else None
                 # All records of a batch share its deadline, so an old batch takes no further ones.
                 if not batch or batch.size + size > _BATCH_BYTES or time.monotonic() > batch.open_until:
-                    batch = self._add_batch(topic, partition)
+                    batch = self._add_batch(topic, partition, is_delayed, expected)
                 assert batch.request is not None
                 batch.request.records.records.add(key=key, value=value, headers=encoded, timestamp_ms=timestamp_ms)
+                if others:
+                    batch.request.records.records.extend(others)
                 if span:
                     batch.spans[batch.count] = span
                 batch.size += size
@@ -232,13 +261,18 @@ class Sender:
             batch.is_hurried = True
         self._hurry.notify_all()
 
-    def _add_batch(self, topic: str, partition: int) -> Batch:
+    def _add_batch(self, topic: str, partition: int, is_delayed: bool, expected: int | None) -> Batch:
         self._connection.check_usable()
         # A batch of a transaction never gets the identity of a later one.
         fresh = _Queue(identity=self._identity if self._transactional_id else None)
-        waiting = self._queues.setdefault((topic, partition), fresh)
+        waiting = self._queues.setdefault((topic, partition, is_delayed), fresh)
         request = producer_pb2.ProduceRequest(topic=topic, partition=partition, transactional_id=self._transactional_id)
         batch = Batch(self, request, topic, partition, now(), time.monotonic() + self._linger + self.timeout / 100)
+        if is_delayed:
+            request.delay.SetInParent()
+        if expected is not None:
+            # A conditional write is a batch of its own.
+            request.expected_offset, batch.open_until, batch.is_hurried = expected, -math.inf, True
         if waiting.batches:
             self._leave_sticky(topic, partition)
             self._hurry.notify_all()
@@ -260,7 +294,7 @@ class Sender:
         # One step more than a round, so that it also moves on if all partitions are stalled.
         for _ in range(len(known.online) + 1):
             known.sticky += 1
-            waiting = self._queues.get((topic, known.keyless()))
+            waiting = self._queues.get((topic, known.keyless(), False))
             if not waiting or waiting.writing_since > stalled:
                 return
 
@@ -294,7 +328,7 @@ class Sender:
             waiting.writing_since = now()
             self._leave_sticky(batch.topic, batch.partition)
             request, batch.request = batch.request, None
-        self._finish(batch, self._write(waiting, batch, request) if request and batch.count else [])
+        self._finish(batch, self._write(waiting, batch, request)[: batch.count] if request and batch.count else [])
         with self.lock:
             waiting.writing_since = math.inf
             if waiting.batches:
@@ -326,11 +360,13 @@ class Sender:
             self._room.notify_all()
         if unawaited and not self._transactional_id:
             self._connection.failed_senders.append(self)
-            self._connection.failures.add(len(unawaited), batch.topic, unawaited[-1])
+            # A conflict is a usual answer, and the caller may ask for it later. Otherwise `flush` raises it.
+            if not isinstance(unawaited[-1], OffsetConflict):
+                self._connection.failures.add(len(unawaited), batch.topic, unawaited[-1])
         while batch.spans:
             index, span = batch.spans.popitem()
             outcome = outcomes[index]
-            _tracing.end_send(span, outcome if isinstance(outcome, Error) else Position(batch.partition, outcome))
+            _tracing.end_send(span, outcome if isinstance(outcome, Error) else position(batch.partition, outcome))
         for listener in listeners:
             try:
                 listener()
@@ -356,18 +392,20 @@ class Sender:
         try:
             return self._write_once(waiting, batch, request)
         except Error as error:
-            if error.code not in _INVALID_RECORD or error.maybe_written or len(records) == 1:
+            is_whole = len(records) == 1 or request.HasField("expected_offset")
+            if error.code not in _INVALID_RECORD or error.maybe_written or is_whole:
                 return [copy(error)] * len(records)
         except Exception as cause:  # noqa: BLE001 (otherwise the records would wait for ever)
             waiting.is_in_doubt = not self._transactional_id
             return [Error("INTERNAL", repr(cause), maybe_written=True)] * len(records)
-        outcomes: list[int | Error] = []
+        outcomes: list[int | str | Error] = []
         for half in records[: len(records) // 2], records[len(records) // 2 :]:
             part = producer_pb2.ProduceRequest(
                 topic=request.topic,
                 partition=request.partition,
                 transactional_id=request.transactional_id,
                 records=common_pb2.RecordSet(records=half),
+                delay=request.delay if request.HasField("delay") else None,
             )
             outcomes += self._write(waiting, batch, part)
         return outcomes
@@ -388,15 +426,22 @@ class Sender:
         request.producer.producer_id, request.producer.producer_epoch = waiting.identity
         request.producer.sequence = waiting.sequence
         try:
-            method, response = "ProducerService/Produce", producer_pb2.ProduceResponse
-            answer = self._connection.call(method, request, response, deadline, on_retry)
-            offsets = [position.offset for position in answer.positions]
+            call, response = self._connection.call, producer_pb2.ProduceResponse
+            if request.HasField("delay") or request.HasField("expected_offset"):
+                wrapped = producer_pb2.ProduceStreamRequest(produce=request)
+                answer = call(CHECKED_PRODUCE, wrapped, response, deadline, on_retry)
+            else:
+                answer = call("ProducerService/Produce", request, response, deadline, on_retry)
+            offsets: Outcomes = list(answer.delay_ids) or [one.offset for one in answer.positions]
         except Error as error:
             if error.code != "DUPLICATE_SEQUENCE":
                 is_lost = error.code in _SEQUENCE_LOST
                 waiting.is_in_doubt = not self._transactional_id and (is_lost or error.maybe_written)
                 if waiting.is_in_doubt and not error.maybe_written and waiting.sequence > 0:
                     return self._write_once(waiting, batch, request)
+                if isinstance(error, OffsetConflict) and error.end_offset > request.expected_offset:
+                    # The broker would have recognised an earlier attempt that it has written.
+                    error.maybe_written = False
                 raise
             offsets = [-1] * count
         waiting.sequence = (waiting.sequence + count) & 0x7FFFFFFF

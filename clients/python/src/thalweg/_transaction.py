@@ -3,15 +3,16 @@
 import math
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
-from typing_extensions import Self
+from typing_extensions import Self, Unpack
 
 from ._connection import Connection
 from ._delivery import Delivery
 from ._errors import Error, copy, from_field, log
-from ._records import Data, Headers
+from ._options import SendOptions
+from ._records import Data, Headers, Message, to_messages
 from ._sender import Identity, Sender
 from ._waiting import Cancelled, cancellable, deadline_in, holding, now, wait
 from .v1 import group_pb2, transaction_pb2
@@ -59,11 +60,33 @@ class Transaction:
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        **options: Unpack[SendOptions],
     ) -> Delivery:
         """Adds a record, as `Producer.send` does. If the broker refuses the record, the commit fails."""
         self._sending.append(None)
         try:
-            return self._sender.send(topic, value, key, headers, partition, timestamp_ms, self)
+            return self._sender.send(topic, value, key, headers, partition, timestamp_ms, options, (), self)
+        except BaseException as failure:
+            self._note(failure, threading.get_ident())
+            raise
+        finally:
+            self._sending.pop()
+
+    def send_all(
+        self,
+        topic: str,
+        records: Iterable[Data | Message],
+        *,
+        expected_offset: int,
+        key: Data = None,
+        partition: int | None = None,
+    ) -> Delivery:
+        """Adds records, as `Producer.send_all` does. After a conflict, the commit fails."""
+        self._sending.append(None)
+        try:
+            (value, key, headers, timestamp_ms), *rest = to_messages(records, key, expected_offset)
+            options = SendOptions(expected_offset=expected_offset)
+            return self._sender.send(topic, value, key, headers, partition, timestamp_ms, options, rest, self)
         except BaseException as failure:
             self._note(failure, threading.get_ident())
             raise

@@ -19,6 +19,7 @@ from typing_extensions import Self, Unpack
 
 from . import _client, _consumer, _delivery, _producer, _records, _sender, _transaction, _worker
 from ._admin import PartitionLag, Queue, ResetTarget, Topic
+from ._delays import Cancellation
 from ._errors import Error
 from ._handling import (
     TRANSACTION_RECORDS,
@@ -32,9 +33,9 @@ from ._handling import (
 )
 from ._locks import Lock
 from ._member import Job
-from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions, SendOptions
 from ._reader import Reader
-from ._records import Data, Headers, Position, Record
+from ._records import Data, DelayedRecord, Headers, Position, Record, to_messages
 from ._schemas import Convert, Key, Schema, Step, decoding, encoding
 from ._subscription import Health
 from ._tracing import traced
@@ -94,19 +95,35 @@ async def _send(
     headers: Headers,
     partition: int | None,
     timestamp_ms: int | None,
+    options: SendOptions,
+    rest: Sequence[_records.Message] = (),
     transaction: object = None,
 ) -> Delivery:
     """Sends without blocking the event loop. The calls that must wait keep their order."""
     if headers and not isinstance(headers, Mapping):
         # An iterator could not be read a second time.
         headers = list(headers)
+    arguments = topic, value, key, headers, partition, timestamp_ms, options, rest, transaction
     if not sender.line.calls:
         try:
-            return Delivery(sender.send(topic, value, key, headers, partition, timestamp_ms, transaction, None, False))
+            return Delivery(sender.send(*arguments, None, False))
         except BlockingIOError:
             pass
-    send = partial(sender.send, topic, value, key, headers, partition, timestamp_ms, transaction, now())
-    return Delivery(await _in_line(sender.line, send))
+    return Delivery(await _in_line(sender.line, partial(sender.send, *arguments, now())))
+
+
+async def _send_all(
+    sender: _sender.Sender,
+    topic: str,
+    records: Iterable[Data | _records.Message],
+    expected_offset: int,
+    key: Data,
+    partition: int | None,
+    transaction: object = None,
+) -> Delivery:
+    (value, key, headers, timestamp_ms), *rest = to_messages(records, key, expected_offset)
+    options = SendOptions(expected_offset=expected_offset)
+    return await _send(sender, topic, value, key, headers, partition, timestamp_ms, options, rest, transaction)
 
 
 class Producer:
@@ -123,10 +140,22 @@ class Producer:
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        **options: Unpack[SendOptions],
     ) -> Delivery:
         """Puts a record in the buffer, and waits only if the buffer is full. The first call looks the topic up."""
         producer = self._producer
-        return await _send(producer._sender, producer._topic, value, key, headers, partition, timestamp_ms)
+        return await _send(producer._sender, producer._topic, value, key, headers, partition, timestamp_ms, options)
+
+    async def send_all(
+        self,
+        records: Iterable[Data | _records.Message],
+        *,
+        expected_offset: int,
+        key: Data = None,
+        partition: int | None = None,
+    ) -> Delivery:
+        """Writes all records if their partition ends at `expected_offset`. See `thalweg.Producer.send_all`."""
+        return await _send_all(self._producer._sender, self._producer._topic, records, expected_offset, key, partition)
 
     async def flush(self, timeout: float | None = None) -> None:
         """Waits for all earlier records. See `thalweg.Producer.flush`."""
@@ -160,14 +189,32 @@ class Transaction:
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        **options: Unpack[SendOptions],
     ) -> Coroutine[Any, Any, Delivery]:
         """Adds a record, as `Producer.send` does. Await it. If the broker refuses the record, the commit fails."""
+        inner = self._transaction
+        arguments = topic, value, key, headers, partition, timestamp_ms, options
+        return self._watched(lambda: _send(inner._sender, *arguments, (), inner))
 
+    def send_all(
+        self,
+        topic: str,
+        records: Iterable[Data | _records.Message],
+        *,
+        expected_offset: int,
+        key: Data = None,
+        partition: int | None = None,
+    ) -> Coroutine[Any, Any, Delivery]:
+        """Adds records, as `Producer.send_all` does. Await it. After a conflict, the commit fails."""
+        inner = self._transaction
+        return self._watched(lambda: _send_all(inner._sender, topic, records, expected_offset, key, partition, inner))
+
+    def _watched(self, call: Callable[[], Awaitable[Delivery]]) -> Coroutine[Any, Any, Delivery]:
         inner = self._transaction
 
         async def send() -> Delivery:
             try:
-                return await _send(inner._sender, topic, value, key, headers, partition, timestamp_ms, inner)
+                return await call()
             except BaseException as failure:
                 inner._note(failure, asyncio.current_task())
                 raise
@@ -631,6 +678,18 @@ class Client:
     async def retry_dead_records(self, group: str, topic: str | None = None) -> int:
         """Delivers the dead records of a queue again, with a new count. Returns their number. Default: all topics."""
         return await _in_thread(self._client.retry_dead_records, group, topic)
+
+    async def cancel_delayed(self, topic: str, ids: str | Iterable[str]) -> Cancellation:
+        """Cancels the delayed records that have this id, or one of these ids."""
+        return await _in_thread(self._client.cancel_delayed, topic, ids)
+
+    async def list_delayed(self, topic: str, *, delay_id: str | None = None, limit: int = 100) -> list[DelayedRecord]:
+        """Returns up to `limit` records that wait, the next one first. Omits those of open transactions."""
+        return await _in_thread(self._client.list_delayed, topic, delay_id=delay_id, limit=limit)
+
+    async def count_delayed(self, topic: str) -> int:
+        """Returns the number of records that wait, with those of open transactions."""
+        return await _in_thread(self._client.count_delayed, topic)
 
     def stub(self, kind: Callable[[Any], Result]) -> Result:
         """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""

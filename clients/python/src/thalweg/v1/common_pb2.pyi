@@ -79,6 +79,8 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_INCOMPATIBLE_SCHEMA: _ClassVar[ErrorCode]
     ERROR_CODE_SCHEMA_IN_USE: _ClassVar[ErrorCode]
     ERROR_CODE_INVALID_RECORD: _ClassVar[ErrorCode]
+    ERROR_CODE_OFFSET_CONFLICT: _ClassVar[ErrorCode]
+    ERROR_CODE_DELAY_LIMIT_REACHED: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -177,6 +179,8 @@ ERROR_CODE_INVALID_SCHEMA: ErrorCode
 ERROR_CODE_INCOMPATIBLE_SCHEMA: ErrorCode
 ERROR_CODE_SCHEMA_IN_USE: ErrorCode
 ERROR_CODE_INVALID_RECORD: ErrorCode
+ERROR_CODE_OFFSET_CONFLICT: ErrorCode
+ERROR_CODE_DELAY_LIMIT_REACHED: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression
@@ -194,7 +198,7 @@ ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
 
 class Error(_message.Message):
-    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index")
+    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index", "end_offset")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
@@ -203,6 +207,7 @@ class Error(_message.Message):
     OFFSET_RANGE_FIELD_NUMBER: _ClassVar[int]
     COORDINATOR_FIELD_NUMBER: _ClassVar[int]
     RECORD_INDEX_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     code: ErrorCode
     message: str
     field: str
@@ -211,7 +216,8 @@ class Error(_message.Message):
     offset_range: OffsetRange
     coordinator: GroupCoordinator
     record_index: int
-    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ...) -> None: ...
+    end_offset: int
+    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ...) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("leader_id", "endpoint", "leader_epoch")

@@ -20,7 +20,7 @@ ACKS_LEADER: Acks
 ACKS_ALL: Acks
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id")
+    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id", "delay", "expected_offset", "write_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -32,6 +32,9 @@ class ProduceRequest(_message.Message):
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    WRITE_ID_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     records: _common_pb2.RecordSet
@@ -43,7 +46,20 @@ class ProduceRequest(_message.Message):
     producer: ProducerSequence
     transactional_id: str
     topic_id: bytes
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
+    delay: Delay
+    expected_offset: int
+    write_id: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ...) -> None: ...
+
+class Delay(_message.Message):
+    __slots__ = ("after_ms", "at_ms", "id")
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    after_ms: int
+    at_ms: int
+    id: str
+    def __init__(self, after_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
 
 class ProducerSequence(_message.Message):
     __slots__ = ("producer_id", "producer_epoch", "sequence")
@@ -56,15 +72,17 @@ class ProducerSequence(_message.Message):
     def __init__(self, producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class ProduceResponse(_message.Message):
-    __slots__ = ("results", "positions")
+    __slots__ = ("results", "positions", "delay_ids")
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    DELAY_IDS_FIELD_NUMBER: _ClassVar[int]
     results: _containers.RepeatedCompositeFieldContainer[ProduceResult]
     positions: _containers.RepeatedCompositeFieldContainer[RecordPosition]
-    def __init__(self, results: _Optional[_Iterable[_Union[ProduceResult, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[RecordPosition, _Mapping]]] = ...) -> None: ...
+    delay_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, results: _Optional[_Iterable[_Union[ProduceResult, _Mapping]]] = ..., positions: _Optional[_Iterable[_Union[RecordPosition, _Mapping]]] = ..., delay_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ProduceResult(_message.Message):
-    __slots__ = ("partition", "base_offset", "last_offset", "log_append_time_ms", "log_start_offset", "duplicate", "durability", "error")
+    __slots__ = ("partition", "base_offset", "last_offset", "log_append_time_ms", "log_start_offset", "duplicate", "durability", "error", "delay_id_prefix")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     BASE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -73,6 +91,7 @@ class ProduceResult(_message.Message):
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    DELAY_ID_PREFIX_FIELD_NUMBER: _ClassVar[int]
     partition: int
     base_offset: int
     last_offset: int
@@ -81,7 +100,8 @@ class ProduceResult(_message.Message):
     duplicate: bool
     durability: Durability
     error: _common_pb2.Error
-    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
+    delay_id_prefix: str
+    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., delay_id_prefix: _Optional[str] = ...) -> None: ...
 
 class Durability(_message.Message):
     __slots__ = ("replicas", "fsynced", "leader_epoch")
@@ -134,16 +154,18 @@ class ProduceStreamResponse(_message.Message):
     def __init__(self, opened: _Optional[_Union[ProduceStreamOpened, _Mapping]] = ..., ack: _Optional[_Union[ProduceStreamAck, _Mapping]] = ...) -> None: ...
 
 class ProduceStreamOpened(_message.Message):
-    __slots__ = ("max_in_flight_bytes", "max_request_bytes", "accepts_commits", "accepts_next_transaction")
+    __slots__ = ("max_in_flight_bytes", "max_request_bytes", "accepts_commits", "accepts_next_transaction", "accepts_delays_and_conditions")
     MAX_IN_FLIGHT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_COMMITS_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_NEXT_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_DELAYS_AND_CONDITIONS_FIELD_NUMBER: _ClassVar[int]
     max_in_flight_bytes: int
     max_request_bytes: int
     accepts_commits: bool
     accepts_next_transaction: bool
-    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ...) -> None: ...
+    accepts_delays_and_conditions: bool
+    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ..., accepts_delays_and_conditions: bool = ...) -> None: ...
 
 class ProduceStreamAck(_message.Message):
     __slots__ = ("correlation_id", "response", "error", "next_transaction")

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/producer.proto.
  */
 export const file_thalweg_v1_producer: GenFile = /*@__PURE__*/
-  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxIvYCCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDEIJCgdwYXlsb2FkQgwKCl9wYXJ0aXRpb24iUQoQUHJvZHVjZXJTZXF1ZW5jZRITCgtwcm9kdWNlcl9pZBgBIAEoAxIWCg5wcm9kdWNlcl9lcG9jaBgCIAEoBRIQCghzZXF1ZW5jZRgDIAEoBSJsCg9Qcm9kdWNlUmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLnRoYWx3ZWcudjEuUHJvZHVjZVJlc3VsdBItCglwb3NpdGlvbnMYAiADKAsyGi50aGFsd2VnLnYxLlJlY29yZFBvc2l0aW9uIuMBCg1Qcm9kdWNlUmVzdWx0EhEKCXBhcnRpdGlvbhgBIAEoBRITCgtiYXNlX29mZnNldBgCIAEoAxITCgtsYXN0X29mZnNldBgDIAEoAxIaChJsb2dfYXBwZW5kX3RpbWVfbXMYBCABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgFIAEoAxIRCglkdXBsaWNhdGUYBiABKAgSKgoKZHVyYWJpbGl0eRgHIAEoCzIWLnRoYWx3ZWcudjEuRHVyYWJpbGl0eRIgCgVlcnJvchgIIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IiRQoKRHVyYWJpbGl0eRIQCghyZXBsaWNhcxgBIAEoBRIPCgdmc3luY2VkGAIgASgIEhQKDGxlYWRlcl9lcG9jaBgDIAEoBSIzCg5SZWNvcmRQb3NpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSDgoGb2Zmc2V0GAIgASgDIr0BChRQcm9kdWNlU3RyZWFtUmVxdWVzdBIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBIrCgdwcm9kdWNlGAIgASgLMhoudGhhbHdlZy52MS5Qcm9kdWNlUmVxdWVzdBIvCg10cmFjZV9jb250ZXh0GAMgASgLMhgudGhhbHdlZy52MS5UcmFjZUNvbnRleHQSLwoGY29tbWl0GAQgASgLMh8udGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtQ29tbWl0In4KE1Byb2R1Y2VTdHJlYW1Db21taXQSGAoQdHJhbnNhY3Rpb25hbF9pZBgBIAEoCRITCgtwcm9kdWNlcl9pZBgCIAEoAxIWCg5wcm9kdWNlcl9lcG9jaBgDIAEoBRIgChhuZXh0X3RyYW5zYWN0aW9uX2ZvbGxvd3MYBCABKAgigAEKFVByb2R1Y2VTdHJlYW1SZXNwb25zZRIxCgZvcGVuZWQYASABKAsyHy50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1PcGVuZWRIABIrCgNhY2sYAiABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1BY2tIAEIHCgVldmVudCKIAQoTUHJvZHVjZVN0cmVhbU9wZW5lZBIbChNtYXhfaW5fZmxpZ2h0X2J5dGVzGAEgASgEEhkKEW1heF9yZXF1ZXN0X2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfY29tbWl0cxgDIAEoCBIgChhhY2NlcHRzX25leHRfdHJhbnNhY3Rpb24YBCABKAgixgEKEFByb2R1Y2VTdHJlYW1BY2sSFgoOY29ycmVsYXRpb25faWQYASABKAQSLwoIcmVzcG9uc2UYAiABKAsyGy50aGFsd2VnLnYxLlByb2R1Y2VSZXNwb25zZUgAEiIKBWVycm9yGAMgASgLMhEudGhhbHdlZy52MS5FcnJvckgAEjoKEG5leHRfdHJhbnNhY3Rpb24YBCABKAsyIC50aGFsd2VnLnYxLkluaXRQcm9kdWNlclJlc3BvbnNlQgkKB291dGNvbWUiyQEKE0luaXRQcm9kdWNlclJlcXVlc3QSGAoLcHJvZHVjZXJfaWQYASABKANIAIgBARIbCg5wcm9kdWNlcl9lcG9jaBgCIAEoBUgBiAEBEhgKEHRyYW5zYWN0aW9uYWxfaWQYAyABKAkSIwoWdHJhbnNhY3Rpb25fdGltZW91dF9tcxgEIAEoDUgCiAEBQg4KDF9wcm9kdWNlcl9pZEIRCg9fcHJvZHVjZXJfZXBvY2hCGQoXX3RyYW5zYWN0aW9uX3RpbWVvdXRfbXMiQwoUSW5pdFByb2R1Y2VyUmVzcG9uc2USEwoLcHJvZHVjZXJfaWQYASABKAMSFgoOcHJvZHVjZXJfZXBvY2gYAiABKAUqSgoEQWNrcxIUChBBQ0tTX1VOU1BFQ0lGSUVEEAASDQoJQUNLU19OT05FEAESDwoLQUNLU19MRUFERVIQAhIMCghBQ0tTX0FMTBADMoICCg9Qcm9kdWNlclNlcnZpY2USQgoHUHJvZHVjZRIaLnRoYWx3ZWcudjEuUHJvZHVjZVJlcXVlc3QaGy50aGFsd2VnLnYxLlByb2R1Y2VSZXNwb25zZRJYCg1Qcm9kdWNlU3RyZWFtEiAudGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtUmVxdWVzdBohLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwARJRCgxJbml0UHJvZHVjZXISHy50aGFsd2VnLnYxLkluaXRQcm9kdWNlclJlcXVlc3QaIC50aGFsd2VnLnYxLkluaXRQcm9kdWNlclJlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common, file_thalweg_v1_trace]);
+  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxItwDCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDBIgCgVkZWxheRgMIAEoCzIRLnRoYWx3ZWcudjEuRGVsYXkSHAoPZXhwZWN0ZWRfb2Zmc2V0GA0gASgDSAKIAQESEAoId3JpdGVfaWQYDiABKAlCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXQiPwoFRGVsYXkSEgoIYWZ0ZXJfbXMYASABKARIABIPCgVhdF9tcxgCIAEoA0gAEgoKAmlkGAMgASgJQgUKA2R1ZSJRChBQcm9kdWNlclNlcXVlbmNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFEhAKCHNlcXVlbmNlGAMgASgFIn8KD1Byb2R1Y2VSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkudGhhbHdlZy52MS5Qcm9kdWNlUmVzdWx0Ei0KCXBvc2l0aW9ucxgCIAMoCzIaLnRoYWx3ZWcudjEuUmVjb3JkUG9zaXRpb24SEQoJZGVsYXlfaWRzGAMgAygJIvwBCg1Qcm9kdWNlUmVzdWx0EhEKCXBhcnRpdGlvbhgBIAEoBRITCgtiYXNlX29mZnNldBgCIAEoAxITCgtsYXN0X29mZnNldBgDIAEoAxIaChJsb2dfYXBwZW5kX3RpbWVfbXMYBCABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgFIAEoAxIRCglkdXBsaWNhdGUYBiABKAgSKgoKZHVyYWJpbGl0eRgHIAEoCzIWLnRoYWx3ZWcudjEuRHVyYWJpbGl0eRIgCgVlcnJvchgIIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISFwoPZGVsYXlfaWRfcHJlZml4GAkgASgJIkUKCkR1cmFiaWxpdHkSEAoIcmVwbGljYXMYASABKAUSDwoHZnN5bmNlZBgCIAEoCBIUCgxsZWFkZXJfZXBvY2gYAyABKAUiMwoOUmVjb3JkUG9zaXRpb24SEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAyK9AQoUUHJvZHVjZVN0cmVhbVJlcXVlc3QSFgoOY29ycmVsYXRpb25faWQYASABKAQSKwoHcHJvZHVjZRgCIAEoCzIaLnRoYWx3ZWcudjEuUHJvZHVjZVJlcXVlc3QSLwoNdHJhY2VfY29udGV4dBgDIAEoCzIYLnRoYWx3ZWcudjEuVHJhY2VDb250ZXh0Ei8KBmNvbW1pdBgEIAEoCzIfLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbUNvbW1pdCJ+ChNQcm9kdWNlU3RyZWFtQ29tbWl0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkSEwoLcHJvZHVjZXJfaWQYAiABKAMSFgoOcHJvZHVjZXJfZXBvY2gYAyABKAUSIAoYbmV4dF90cmFuc2FjdGlvbl9mb2xsb3dzGAQgASgIIoABChVQcm9kdWNlU3RyZWFtUmVzcG9uc2USMQoGb3BlbmVkGAEgASgLMh8udGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtT3BlbmVkSAASKwoDYWNrGAIgASgLMhwudGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtQWNrSABCBwoFZXZlbnQirwEKE1Byb2R1Y2VTdHJlYW1PcGVuZWQSGwoTbWF4X2luX2ZsaWdodF9ieXRlcxgBIAEoBBIZChFtYXhfcmVxdWVzdF9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2NvbW1pdHMYAyABKAgSIAoYYWNjZXB0c19uZXh0X3RyYW5zYWN0aW9uGAQgASgIEiUKHWFjY2VwdHNfZGVsYXlzX2FuZF9jb25kaXRpb25zGAUgASgIIsYBChBQcm9kdWNlU3RyZWFtQWNrEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEi8KCHJlc3BvbnNlGAIgASgLMhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2VIABIiCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3JIABI6ChBuZXh0X3RyYW5zYWN0aW9uGAQgASgLMiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUIJCgdvdXRjb21lIskBChNJbml0UHJvZHVjZXJSZXF1ZXN0EhgKC3Byb2R1Y2VyX2lkGAEgASgDSACIAQESGwoOcHJvZHVjZXJfZXBvY2gYAiABKAVIAYgBARIYChB0cmFuc2FjdGlvbmFsX2lkGAMgASgJEiMKFnRyYW5zYWN0aW9uX3RpbWVvdXRfbXMYBCABKA1IAogBAUIOCgxfcHJvZHVjZXJfaWRCEQoPX3Byb2R1Y2VyX2Vwb2NoQhkKF190cmFuc2FjdGlvbl90aW1lb3V0X21zIkMKFEluaXRQcm9kdWNlclJlc3BvbnNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFKkoKBEFja3MSFAoQQUNLU19VTlNQRUNJRklFRBAAEg0KCUFDS1NfTk9ORRABEg8KC0FDS1NfTEVBREVSEAISDAoIQUNLU19BTEwQAzKCAgoPUHJvZHVjZXJTZXJ2aWNlEkIKB1Byb2R1Y2USGi50aGFsd2VnLnYxLlByb2R1Y2VSZXF1ZXN0GhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2USWAoNUHJvZHVjZVN0cmVhbRIgLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbVJlcXVlc3QaIS50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1SZXNwb25zZSgBMAESUQoMSW5pdFByb2R1Y2VyEh8udGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXF1ZXN0GiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZUJOCg5kZXYudGhhbHdlZy52MVABWjpnaXRodWIuY29tL3RoYWx3ZWctZGV2L3RoYWx3ZWcvZ2VuL2dvL3RoYWx3ZWcvdjE7dGhhbHdlZ3YxYgZwcm90bzM", [file_thalweg_v1_common, file_thalweg_v1_trace]);
 
 /**
  * One write to one topic.
@@ -116,6 +116,37 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
    * @generated from field: bytes topic_id = 11;
    */
   topicId: Uint8Array;
+
+  /**
+   * Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
+   * their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
+   * broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
+   * records in the partition. A broker below version 0.10 ignores the field: see `accepts_delays_and_conditions`.
+   * Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
+   *
+   * @generated from field: thalweg.v1.Delay delay = 12;
+   */
+  delay?: Delay | undefined;
+
+  /**
+   * Writes the records only if the partition has no record at this offset or after it, and does not end before it.
+   * Markers and records of aborted transactions do not count: the records then land after them. All records are
+   * written, or none, so they must fit one batch. Needs `partition` and ACKS_ALL. Not allowed with `delay`. With a
+   * producer or a `write_id`, the retry of a write that succeeded is answered with success. A broker below version 0.10
+   * ignores the field.
+   * Errors: OFFSET_CONFLICT, INCOMPATIBLE_FEATURE_LEVEL.
+   *
+   * @generated from field: optional int64 expected_offset = 13;
+   */
+  expectedOffset?: bigint | undefined;
+
+  /**
+   * Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
+   * bytes that no other write has, such as a UUID, and repeat it in each retry.
+   *
+   * @generated from field: string write_id = 14;
+   */
+  writeId: string;
 };
 
 /**
@@ -124,6 +155,54 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
  */
 export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_producer, 0);
+
+/**
+ * When records are due. A record can have values of its own, which come first, in the headers `thalweg-delay`
+ * (milliseconds, or a number with a unit such as `10m`), `thalweg-deliver-at` (milliseconds since the Unix epoch) and
+ * `thalweg-delay-id`. The values of these headers are text.
+ *
+ * @generated from message thalweg.v1.Delay
+ */
+export type Delay = Message<"thalweg.v1.Delay"> & {
+  /**
+   * At most 366 days from now. Absent: each record has a header with its time.
+   *
+   * @generated from oneof thalweg.v1.Delay.due
+   */
+  due: {
+    /**
+     * So many milliseconds after the records are stored, by the cluster's clock.
+     *
+     * @generated from field: uint64 after_ms = 1;
+     */
+    value: bigint;
+    case: "afterMs";
+  } | {
+    /**
+     * At this time, in milliseconds since the Unix epoch. Records with a time in the past are due at once. A time
+     * before the year 2001 is refused, because it probably counts seconds.
+     *
+     * @generated from field: int64 at_ms = 2;
+     */
+    value: bigint;
+    case: "atMs";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.
+   * Empty: each record gets an id of its own.
+   *
+   * @generated from field: string id = 3;
+   */
+  id: string;
+};
+
+/**
+ * Describes the message thalweg.v1.Delay.
+ * Use `create(DelaySchema)` to create a new message.
+ */
+export const DelaySchema: GenMessage<Delay> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_producer, 1);
 
 /**
  * Identifies plain records of an idempotent producer.
@@ -161,7 +240,7 @@ export type ProducerSequence = Message<"thalweg.v1.ProducerSequence"> & {
  * Use `create(ProducerSequenceSchema)` to create a new message.
  */
 export const ProducerSequenceSchema: GenMessage<ProducerSequence> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 1);
+  messageDesc(file_thalweg_v1_producer, 2);
 
 /**
  * The result of a write.
@@ -183,6 +262,14 @@ export type ProduceResponse = Message<"thalweg.v1.ProduceResponse"> & {
    * @generated from field: repeated thalweg.v1.RecordPosition positions = 2;
    */
   positions: RecordPosition[];
+
+  /**
+   * With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
+   * stored.
+   *
+   * @generated from field: repeated string delay_ids = 3;
+   */
+  delayIds: string[];
 };
 
 /**
@@ -190,7 +277,7 @@ export type ProduceResponse = Message<"thalweg.v1.ProduceResponse"> & {
  * Use `create(ProduceResponseSchema)` to create a new message.
  */
 export const ProduceResponseSchema: GenMessage<ProduceResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 2);
+  messageDesc(file_thalweg_v1_producer, 3);
 
 /**
  * The result for one partition.
@@ -206,14 +293,14 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
   partition: number;
 
   /**
-   * The first record's offset; -1 for ACKS_NONE or an error.
+   * The first record's offset; -1 for ACKS_NONE, delayed records or an error.
    *
    * @generated from field: int64 base_offset = 2;
    */
   baseOffset: bigint;
 
   /**
-   * The last record's offset; -1 for ACKS_NONE or an error.
+   * The last record's offset; -1 for ACKS_NONE, delayed records or an error.
    *
    * @generated from field: int64 last_offset = 3;
    */
@@ -255,6 +342,14 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
    * @generated from field: thalweg.v1.Error error = 8;
    */
   error?: Error | undefined;
+
+  /**
+   * With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
+   * batch as a decimal number.
+   *
+   * @generated from field: string delay_id_prefix = 9;
+   */
+  delayIdPrefix: string;
 };
 
 /**
@@ -262,7 +357,7 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
  * Use `create(ProduceResultSchema)` to create a new message.
  */
 export const ProduceResultSchema: GenMessage<ProduceResult> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 3);
+  messageDesc(file_thalweg_v1_producer, 4);
 
 /**
  * How safely an acknowledged batch is stored.
@@ -297,7 +392,7 @@ export type Durability = Message<"thalweg.v1.Durability"> & {
  * Use `create(DurabilitySchema)` to create a new message.
  */
 export const DurabilitySchema: GenMessage<Durability> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 4);
+  messageDesc(file_thalweg_v1_producer, 5);
 
 /**
  * The position of one record.
@@ -313,7 +408,7 @@ export type RecordPosition = Message<"thalweg.v1.RecordPosition"> & {
   partition: number;
 
   /**
-   * The offset; -1 if the record was not written. The partition's result gives the reason.
+   * The offset; -1 if the record is delayed or was not written. The partition's result gives the reason.
    *
    * @generated from field: int64 offset = 2;
    */
@@ -325,7 +420,7 @@ export type RecordPosition = Message<"thalweg.v1.RecordPosition"> & {
  * Use `create(RecordPositionSchema)` to create a new message.
  */
 export const RecordPositionSchema: GenMessage<RecordPosition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 5);
+  messageDesc(file_thalweg_v1_producer, 6);
 
 /**
  * One request on a stream.
@@ -373,7 +468,7 @@ export type ProduceStreamRequest = Message<"thalweg.v1.ProduceStreamRequest"> & 
  * Use `create(ProduceStreamRequestSchema)` to create a new message.
  */
 export const ProduceStreamRequestSchema: GenMessage<ProduceStreamRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 6);
+  messageDesc(file_thalweg_v1_producer, 7);
 
 /**
  * The transaction to commit.
@@ -420,7 +515,7 @@ export type ProduceStreamCommit = Message<"thalweg.v1.ProduceStreamCommit"> & {
  * Use `create(ProduceStreamCommitSchema)` to create a new message.
  */
 export const ProduceStreamCommitSchema: GenMessage<ProduceStreamCommit> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 7);
+  messageDesc(file_thalweg_v1_producer, 8);
 
 /**
  * One message from the server.
@@ -457,7 +552,7 @@ export type ProduceStreamResponse = Message<"thalweg.v1.ProduceStreamResponse"> 
  * Use `create(ProduceStreamResponseSchema)` to create a new message.
  */
 export const ProduceStreamResponseSchema: GenMessage<ProduceStreamResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 8);
+  messageDesc(file_thalweg_v1_producer, 9);
 
 /**
  * The limits of this stream.
@@ -493,6 +588,14 @@ export type ProduceStreamOpened = Message<"thalweg.v1.ProduceStreamOpened"> & {
    * @generated from field: bool accepts_next_transaction = 4;
    */
   acceptsNextTransaction: boolean;
+
+  /**
+   * Whether the server knows `delay` and `expected_offset` of a write. Never set these fields otherwise: the records
+   * would be appended at once, and without the condition.
+   *
+   * @generated from field: bool accepts_delays_and_conditions = 5;
+   */
+  acceptsDelaysAndConditions: boolean;
 };
 
 /**
@@ -500,7 +603,7 @@ export type ProduceStreamOpened = Message<"thalweg.v1.ProduceStreamOpened"> & {
  * Use `create(ProduceStreamOpenedSchema)` to create a new message.
  */
 export const ProduceStreamOpenedSchema: GenMessage<ProduceStreamOpened> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 9);
+  messageDesc(file_thalweg_v1_producer, 10);
 
 /**
  * The answer to one request.
@@ -551,7 +654,7 @@ export type ProduceStreamAck = Message<"thalweg.v1.ProduceStreamAck"> & {
  * Use `create(ProduceStreamAckSchema)` to create a new message.
  */
 export const ProduceStreamAckSchema: GenMessage<ProduceStreamAck> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 10);
+  messageDesc(file_thalweg_v1_producer, 11);
 
 /**
  * Asks for a producer id and epoch.
@@ -597,7 +700,7 @@ export type InitProducerRequest = Message<"thalweg.v1.InitProducerRequest"> & {
  * Use `create(InitProducerRequestSchema)` to create a new message.
  */
 export const InitProducerRequestSchema: GenMessage<InitProducerRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 11);
+  messageDesc(file_thalweg_v1_producer, 12);
 
 /**
  * A producer's identity.
@@ -625,7 +728,7 @@ export type InitProducerResponse = Message<"thalweg.v1.InitProducerResponse"> & 
  * Use `create(InitProducerResponseSchema)` to create a new message.
  */
 export const InitProducerResponseSchema: GenMessage<InitProducerResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 12);
+  messageDesc(file_thalweg_v1_producer, 13);
 
 /**
  * The condition for the answer to a produce request.

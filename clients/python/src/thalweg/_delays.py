@@ -1,0 +1,92 @@
+"""Delayed records: their headers, and the calls that list, count and cancel them."""
+
+import time
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from ._admin import _call
+from ._connection import Connection
+from ._errors import Error
+from ._options import SendOptions
+from ._records import DelayedRecord, decode_delayed
+from .v1 import common_pb2, delay_pb2
+
+_MAX_DELAY_MS = 366 * 86_400_000
+_YEAR_2001_MS = 978_307_200_000
+_MAX_ID_BYTES = 249
+# The most ids of a request, and the most records of a page.
+_PAGE = 1_000
+
+
+class Cancellation(NamedTuple):
+    """The result of `Client.cancel_delayed`. The numbers can be too low if the client had to repeat the call."""
+
+    cancelled: int
+    """The number of records that never appear in the topic."""
+    too_late: int
+    """The number of records whose delivery has begun. Records that are already delivered do not count."""
+
+
+def _milliseconds(seconds: float) -> int:
+    """Rounds up, so that no record is early. The first rounding removes the error of the float."""
+    return -(-round(seconds * 1_000_000) // 1000)
+
+
+def headers(options: SendOptions) -> list[common_pb2.Header]:
+    """Checks the options of a delay, and returns them as headers. The list is empty for an ordinary record."""
+    delay, at, delay_id = options.get("delay"), options.get("deliver_at"), options.get("delay_id")
+    if delay is None and at is None:
+        if delay_id:
+            raise Error("INVALID_REQUEST", "delay_id needs delay or deliver_at")
+        return []
+    if sum(one is not None for one in (delay, at, options.get("expected_offset"))) > 1:
+        raise Error("INVALID_REQUEST", "give only one of delay, deliver_at and expected_offset")
+    if at is not None:
+        name, ms = "thalweg-deliver-at", _milliseconds(at.timestamp()) if isinstance(at, datetime) else at
+        if not _YEAR_2001_MS <= ms <= time.time() * 1000 + _MAX_DELAY_MS:
+            text = "deliver_at must be from the year 2001 to 366 days from now, as a datetime or in milliseconds"
+            raise Error("INVALID_REQUEST", f"{text}, not {at}")
+    elif delay is not None:
+        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+        if not 0 <= seconds <= _MAX_DELAY_MS / 1000:
+            raise Error("INVALID_REQUEST", f"delay must be from 0 to 366 days, not {seconds} s")
+        name, ms = "thalweg-delay", _milliseconds(seconds)
+    found = [common_pb2.Header(key=name, value=b"%d" % -(-ms // 1))]
+    if delay_id:
+        if len(encoded := delay_id.encode()) > _MAX_ID_BYTES:
+            raise Error("INVALID_REQUEST", f"delay_id has {len(encoded)} bytes, and the limit is {_MAX_ID_BYTES}")
+        found.append(common_pb2.Header(key="thalweg-delay-id", value=encoded))
+    return found
+
+
+def cancel(connection: Connection, topic: str, ids: str | Iterable[str]) -> Cancellation:
+    """Cancels the records with these ids."""
+    ids = [ids] if isinstance(ids, str) else list(ids)
+    cancelled = too_late = 0
+    for start in range(0, len(ids), _PAGE):
+        request = delay_pb2.CancelDelayedRecordsRequest(topic=topic, ids=ids[start : start + _PAGE])
+        answer = _call(connection, "DelayService/CancelDelayedRecords", request, delay_pb2.CancelDelayedRecordsResponse)
+        cancelled, too_late = cancelled + answer.cancelled, too_late + answer.too_late
+    return Cancellation(cancelled, too_late)
+
+
+def list_records(connection: Connection, topic: str, delay_id: str | None, limit: int) -> list[DelayedRecord]:
+    """Reads pages of the list until the limit."""
+    request = delay_pb2.ListDelayedRecordsRequest(topic=topic, id=delay_id)
+    records: list[DelayedRecord] = []
+    while len(records) < limit:
+        request.limit = min(limit - len(records), _PAGE)
+        page = _call(connection, "DelayService/ListDelayedRecords", request, delay_pb2.ListDelayedRecordsResponse)
+        records += (decode_delayed(topic, one) for one in page.records)
+        if not page.next_page_token:
+            break
+        request.page_token = page.next_page_token
+    return records
+
+
+def count(connection: Connection, topic: str) -> int:
+    """Counts the records that wait."""
+    request = delay_pb2.DescribeDelaysRequest(topic=topic)
+    answer = _call(connection, "DelayService/DescribeDelays", request, delay_pb2.DescribeDelaysResponse)
+    return sum(one.records for one in answer.topics)
