@@ -36,6 +36,9 @@ class FaultProxy:
         self.address = f"{host}:{self._listener.getsockname()[1]}"
         self.refuses = False
         """Whether new connections are closed at once."""
+        self.has_dropped = False
+        """Whether answers were dropped since the last call of `drop_answers_after`."""
+        self._trigger: bytes | None = None
         self._links: list[_Link] = []
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -63,8 +66,12 @@ class FaultProxy:
         with suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
+                if not is_answer and (trigger := self._trigger) and trigger in data:
+                    self._trigger, link.drops_answers = None, True
                 if not (link.drops_answers if is_answer else link.drops_requests):
                     target.sendall(data)
+                elif is_answer:
+                    self.has_dropped = True
         if not link.drops_requests:
             link.cut()
 
@@ -72,6 +79,10 @@ class FaultProxy:
         """The brokers still get the requests of the open connections."""
         for link in self._links:
             link.drops_answers = True
+
+    def drop_answers_after(self, trigger: bytes) -> None:
+        """Drops the answers of the next connection that carries a request with these bytes."""
+        self._trigger, self.has_dropped = trigger, False
 
     def silence(self) -> None:
         """The open connections stay open and carry nothing."""
