@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs an example: ./run.sh [HOST:PORT] [publish_and_read|produce|consume|exactly_once|stubs/PROGRAM] [ARGS]
+# Runs an example: ./run.sh [HOST:PORT] [publish_and_read|produce|consume|exactly_once|reminder|account|stubs/PROGRAM] [ARGS]
 # ./run.sh --build only installs the dependencies, and generates the stubs for the programs in stubs/.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
