@@ -34,6 +34,8 @@ const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The key of [`Detail::Record`] in the metadata of `ErrorInfo`.
 const RECORD_INDEX: &str = "record_index";
+/// The key of [`Detail::End`] in the metadata of `ErrorInfo`.
+const END_OFFSET: &str = "end_offset";
 
 const TYPE_ERROR_INFO: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const TYPE_BAD_REQUEST: &str = "type.googleapis.com/google.rpc.BadRequest";
@@ -93,6 +95,11 @@ pub enum Detail {
         /// Its place in the request or the batch, from 0 on.
         index: u32,
     },
+    /// With `OffsetConflict`: where the partition ends.
+    End {
+        /// The offset that its next record gets.
+        offset: Offset,
+    },
 }
 
 impl ApiError {
@@ -117,6 +124,11 @@ impl ApiError {
     pub fn record(&self) -> Option<(usize, &str)> {
         let Some(Detail::Record { index }) = self.detail else { return None };
         Some((index as usize, self.message.split_once(": ").map_or(&self.message, |(_, why)| why)))
+    }
+
+    /// The offset that the partition's next record gets, if a write has expected another one.
+    pub fn end_offset(&self) -> Option<Offset> {
+        if let Some(Detail::End { offset }) = self.detail { Some(offset) } else { None }
     }
 
     fn record_index(&self) -> Option<u32> {
@@ -208,6 +220,7 @@ impl ApiError {
                     .iter()
                     .map(|field| ("field".to_owned(), field.clone()))
                     .chain(self.record_index().map(|index| (RECORD_INDEX.to_owned(), index.to_string())))
+                    .chain(self.end_offset().map(|end| (END_OFFSET.to_owned(), end.to_string())))
                     .collect::<std::collections::HashMap<_, _>>(),
             )),
         )];
@@ -232,7 +245,7 @@ impl ApiError {
             Some(Detail::Coordinator { .. }) => {
                 details.extend(self.coordinator().map(|d| any(TYPE_GROUP_COORDINATOR, &d)))
             }
-            Some(Detail::Record { .. }) | None => {}
+            Some(Detail::Record { .. } | Detail::End { .. }) | None => {}
         }
         let code = grpc_code(self.code);
         let body = tonic_types::pb::Status { code: code as i32, message: self.message.clone(), details };
@@ -255,6 +268,7 @@ impl ApiError {
             offset_range: self.offset_range().map(Box::new),
             coordinator: self.coordinator().map(Box::new),
             record_index: self.record_index(),
+            end_offset: self.end_offset().map(Offset::get),
         }
     }
 
@@ -264,7 +278,8 @@ impl ApiError {
         let detail = leader
             .or(error.offset_range.as_deref().map(Detail::from))
             .or(error.coordinator.as_deref().map(Detail::from))
-            .or(error.record_index.map(|index| Detail::Record { index }));
+            .or(error.record_index.map(|index| Detail::Record { index }))
+            .or(error.end_offset.map(|end| Detail::End { offset: Offset(end) }));
         ApiError {
             code: ErrorCode::from_number(error.code).unwrap_or(ErrorCode::Internal),
             message: error.message.clone(),
@@ -287,7 +302,9 @@ impl ApiError {
                         error.code = ErrorCode::from_name(&info.reason).unwrap_or(ErrorCode::Internal);
                         error.field = info.metadata.get("field").cloned();
                         let index = info.metadata.get(RECORD_INDEX).and_then(|index| index.parse().ok());
-                        error.detail = index.map(|index| Detail::Record { index }).or(error.detail);
+                        let end = info.metadata.get(END_OFFSET).and_then(|end| end.parse().ok());
+                        let end = end.map(|end| Detail::End { offset: Offset(end) });
+                        error.detail = index.map(|index| Detail::Record { index }).or(end).or(error.detail);
                     }
                 }
                 TYPE_NOT_LEADER => {
@@ -451,7 +468,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::IncompatibleSchema
         | E::SchemaInUse
         | E::ProducerFenced => Code::FailedPrecondition,
-        E::TransactionAborted | E::TransactionTimedOut => Code::Aborted,
+        E::TransactionAborted | E::TransactionTimedOut | E::OffsetConflict => Code::Aborted,
         E::LeaderNotAvailable
         | E::OffsetNotAvailable
         | E::NotEnoughReplicas
@@ -466,7 +483,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::WriteInterrupted
         | E::AccessChanged => Code::Unavailable,
         E::RequestTimedOut => Code::DeadlineExceeded,
-        E::Throttled => Code::ResourceExhausted,
+        E::Throttled | E::DelayLimitReached => Code::ResourceExhausted,
         E::Unsupported => Code::Unimplemented,
         E::Unauthenticated => Code::Unauthenticated,
         E::PermissionDenied => Code::PermissionDenied,

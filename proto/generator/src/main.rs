@@ -26,6 +26,7 @@ const FILES: &[&str] = &[
     "thalweg/v1/cluster.proto",
     "thalweg/v1/group.proto",
     "thalweg/v1/queue.proto",
+    "thalweg/v1/delay.proto",
     "thalweg/v1/schema.proto",
     "thalweg/v1/transaction.proto",
     "thalweg/internal/v1/controller.proto",
@@ -33,6 +34,7 @@ const FILES: &[&str] = &[
     "thalweg/internal/v1/coordinator.proto",
     "thalweg/internal/v1/group_log.proto",
     "thalweg/internal/v1/queue.proto",
+    "thalweg/internal/v1/delay.proto",
     "thalweg/internal/v1/raft.proto",
     "thalweg/internal/v1/replication.proto",
     "thalweg/internal/v1/schema.proto",
@@ -73,6 +75,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .boxed("thalweg.v1.Error.offset_range")
         .boxed("thalweg.v1.Error.coordinator")
         .boxed("thalweg.internal.v1.GroupReply.reply.queue")
+        .boxed("thalweg.internal.v1.PartitionEnd.reason.error")
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;

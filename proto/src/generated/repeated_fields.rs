@@ -3,6 +3,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::AddOffsetsRequest>() { const FIELDS: &[Field] = &[inside(4, &[counted(5, "offsets", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterConfigsRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::AlterRolesRequest>() { const FIELDS: &[Field] = &[counted(1, "add", &[]), counted(2, "remove", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::CancelDelayedRecordsRequest>() { const FIELDS: &[Field] = &[counted(2, "ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::CheckSchemaRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(3, "references", &[])]), counted(4, "imports", &[inside(2, &[counted(3, "references", &[])])])]; return FIELDS; }
     if request == TypeId::of::<v1::CommitOffsetsRequest>() { const FIELDS: &[Field] = &[counted(5, "offsets", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ConfigureQueueRequest>() { const FIELDS: &[Field] = &[counted(2, "set", &[]), counted(3, "unset", &[])]; return FIELDS; }

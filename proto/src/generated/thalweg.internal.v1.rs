@@ -300,6 +300,16 @@ pub struct CreateSchemasTopicResponse {
     #[prost(uint64, tag = "1")]
     pub metadata_version: u64,
 }
+/// Asks for the topic __delayed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateDelayedTopicRequest {}
+/// The topic exists.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateDelayedTopicResponse {
+    /// A version of the metadata that has the topic.
+    #[prost(uint64, tag = "1")]
+    pub metadata_version: u64,
+}
 /// The state from which the metadata is watched.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchImageRequest {
@@ -1252,6 +1262,36 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// The same for __delayed, which needs no coordinator.
+        pub async fn create_delayed_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateDelayedTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateDelayedTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.ControllerService/CreateDelayedTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.ControllerService",
+                        "CreateDelayedTopic",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
         /// one.
         /// Errors: FAILED_PRECONDITION (another cluster), CONTROLLER_NOT_AVAILABLE.
@@ -1574,6 +1614,14 @@ pub mod controller_service_server {
             request: tonic::Request<super::CreateSchemasTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CreateSchemasTopicResponse>,
+            tonic::Status,
+        >;
+        /// The same for __delayed, which needs no coordinator.
+        async fn create_delayed_topic(
+            &self,
+            request: tonic::Request<super::CreateDelayedTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateDelayedTopicResponse>,
             tonic::Status,
         >;
         /// Registers a coordinator process and gives it shards. A new process with the same id replaces the previous
@@ -2147,6 +2195,55 @@ pub mod controller_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateSchemasTopicSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.ControllerService/CreateDelayedTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateDelayedTopicSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::CreateDelayedTopicRequest>
+                    for CreateDelayedTopicSvc<T> {
+                        type Response = super::CreateDelayedTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateDelayedTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::create_delayed_topic(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateDelayedTopicSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5027,6 +5124,757 @@ pub mod group_log_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Records that have passed the checks of their topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreDelayedRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The topic's name.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The records' partition.
+    #[prost(int32, tag = "4")]
+    pub partition: i32,
+    /// The producer's batch.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub batch: ::prost::bytes::Bytes,
+    /// The delay of records without one in their headers. Absent: such records are not stored, and the partition checks
+    /// the sequence.
+    #[prost(message, optional, tag = "6")]
+    pub delay: ::core::option::Option<super::super::v1::Delay>,
+    /// The transactional id, if the batch belongs to a transaction.
+    #[prost(string, tag = "7")]
+    pub transactional_id: ::prost::alloc::string::String,
+}
+/// The records are stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreDelayedResponse {
+    /// The result for the producer.
+    #[prost(message, optional, tag = "1")]
+    pub result: ::core::option::Option<super::super::v1::ProduceResult>,
+}
+/// Asks for the counts of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeShardRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The topic's name. Empty: all topics.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+}
+/// The counts of a shard.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeShardResponse {
+    /// The topics with records in the shard.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<super::super::v1::TopicDelays>,
+}
+/// Asks for records of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListShardRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The client's request, with a limit.
+    #[prost(message, optional, tag = "2")]
+    pub wanted: ::core::option::Option<super::super::v1::ListDelayedRecordsRequest>,
+    /// The list begins with this time.
+    #[prost(int64, tag = "3")]
+    pub from_due_ms: i64,
+    /// The first offset in the shard, for the records with this time.
+    #[prost(int64, tag = "4")]
+    pub from_offset: i64,
+}
+/// Records of a shard.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListShardResponse {
+    /// The records in their order. Each has its offset in the shard.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<super::super::v1::DelayedRecord>,
+    /// Whether more may follow.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+/// Cancels records of a shard.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelInShardRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The client's request.
+    #[prost(message, optional, tag = "2")]
+    pub wanted: ::core::option::Option<super::super::v1::CancelDelayedRecordsRequest>,
+}
+/// The result in one shard.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelInShardResponse {
+    /// The counts.
+    #[prost(message, optional, tag = "1")]
+    pub counts: ::core::option::Option<super::super::v1::CancelDelayedRecordsResponse>,
+}
+/// Records that are due.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDueRequest {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The topic's id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition.
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    /// A batch of an idempotent producer.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub batch: ::prost::bytes::Bytes,
+}
+/// All in-sync replicas have the records.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendDueResponse {}
+/// Generated client implementations.
+pub mod delay_shard_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Calls between brokers for delayed records. Each partition of __delayed is a shard, which its leader serves.
+    /// Errors of all calls: NOT_LEADER, LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
+    #[derive(Debug, Clone)]
+    pub struct DelayShardServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DelayShardServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DelayShardServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DelayShardServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DelayShardServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Stores delayed records in a shard. Answers when they are durable.
+        pub async fn store_delayed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StoreDelayedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StoreDelayedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.DelayShardService/StoreDelayed",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.DelayShardService",
+                        "StoreDelayed",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Counts the records of a shard.
+        pub async fn describe_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.DelayShardService/DescribeShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.DelayShardService",
+                        "DescribeShard",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists records of a shard.
+        pub async fn list_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.DelayShardService/ListShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.internal.v1.DelayShardService", "ListShard"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels records of a shard. Answers when that is durable.
+        pub async fn cancel_in_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelInShardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.DelayShardService/CancelInShard",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.DelayShardService",
+                        "CancelInShard",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
+        pub async fn append_due(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendDueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDueResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.DelayShardService/AppendDue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.internal.v1.DelayShardService", "AppendDue"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod delay_shard_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DelayShardServiceServer.
+    #[async_trait]
+    pub trait DelayShardService: std::marker::Send + std::marker::Sync + 'static {
+        /// Stores delayed records in a shard. Answers when they are durable.
+        async fn store_delayed(
+            &self,
+            request: tonic::Request<super::StoreDelayedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StoreDelayedResponse>,
+            tonic::Status,
+        >;
+        /// Counts the records of a shard.
+        async fn describe_shard(
+            &self,
+            request: tonic::Request<super::DescribeShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShardResponse>,
+            tonic::Status,
+        >;
+        /// Lists records of a shard.
+        async fn list_shard(
+            &self,
+            request: tonic::Request<super::ListShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShardResponse>,
+            tonic::Status,
+        >;
+        /// Cancels records of a shard. Answers when that is durable.
+        async fn cancel_in_shard(
+            &self,
+            request: tonic::Request<super::CancelInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelInShardResponse>,
+            tonic::Status,
+        >;
+        /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
+        async fn append_due(
+            &self,
+            request: tonic::Request<super::AppendDueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendDueResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Calls between brokers for delayed records. Each partition of __delayed is a shard, which its leader serves.
+    /// Errors of all calls: NOT_LEADER, LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
+    #[derive(Debug)]
+    pub struct DelayShardServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DelayShardServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DelayShardServiceServer<T>
+    where
+        T: DelayShardService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/thalweg.internal.v1.DelayShardService/StoreDelayed" => {
+                    #[allow(non_camel_case_types)]
+                    struct StoreDelayedSvc<T: DelayShardService>(pub Arc<T>);
+                    impl<
+                        T: DelayShardService,
+                    > tonic::server::UnaryService<super::StoreDelayedRequest>
+                    for StoreDelayedSvc<T> {
+                        type Response = super::StoreDelayedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StoreDelayedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayShardService>::store_delayed(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StoreDelayedSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.DelayShardService/DescribeShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeShardSvc<T: DelayShardService>(pub Arc<T>);
+                    impl<
+                        T: DelayShardService,
+                    > tonic::server::UnaryService<super::DescribeShardRequest>
+                    for DescribeShardSvc<T> {
+                        type Response = super::DescribeShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayShardService>::describe_shard(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeShardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.DelayShardService/ListShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListShardSvc<T: DelayShardService>(pub Arc<T>);
+                    impl<
+                        T: DelayShardService,
+                    > tonic::server::UnaryService<super::ListShardRequest>
+                    for ListShardSvc<T> {
+                        type Response = super::ListShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayShardService>::list_shard(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.DelayShardService/CancelInShard" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelInShardSvc<T: DelayShardService>(pub Arc<T>);
+                    impl<
+                        T: DelayShardService,
+                    > tonic::server::UnaryService<super::CancelInShardRequest>
+                    for CancelInShardSvc<T> {
+                        type Response = super::CancelInShardResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelInShardRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayShardService>::cancel_in_shard(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelInShardSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.DelayShardService/AppendDue" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendDueSvc<T: DelayShardService>(pub Arc<T>);
+                    impl<
+                        T: DelayShardService,
+                    > tonic::server::UnaryService<super::AppendDueRequest>
+                    for AppendDueSvc<T> {
+                        type Response = super::AppendDueResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AppendDueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayShardService>::append_due(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendDueSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DelayShardServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.internal.v1.DelayShardService";
+    impl<T> tonic::server::NamedService for DelayShardServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The identification of the caller, a message, or a part of a message.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeliverRequest {
@@ -5651,7 +6499,7 @@ pub mod partition_end {
         OutOfRange(super::super::super::v1::OffsetRange),
         /// Any other reason: NOT_LEADER, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC, STORAGE_ERROR.
         #[prost(message, tag = "3")]
-        Error(super::super::super::v1::Error),
+        Error(::prost::alloc::boxed::Box<super::super::super::v1::Error>),
         /// The object store has the records up to this offset. The follower must start its log there, or at a later end of
         /// the store.
         #[prost(int64, tag = "4")]

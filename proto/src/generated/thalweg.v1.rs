@@ -2115,6 +2115,10 @@ pub struct Error {
     /// in the metadata of its ErrorInfo.
     #[prost(uint32, optional, tag = "8")]
     pub record_index: ::core::option::Option<u32>,
+    /// The offset that the partition's next record gets. Set with ERROR_CODE_OFFSET_CONFLICT. A status has it in the
+    /// metadata of its ErrorInfo.
+    #[prost(int64, optional, tag = "9")]
+    pub end_offset: ::core::option::Option<i64>,
 }
 /// The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2371,6 +2375,11 @@ pub enum ErrorCode {
     /// A record does not fit its schema. This attempt has written nothing. `record_index` tells which record. Status
     /// INVALID_ARGUMENT.
     InvalidRecord = 70,
+    /// The partition does not end at the write's `expected_offset`. Nothing was written. `end_offset` tells where it
+    /// ends. Status ABORTED.
+    OffsetConflict = 71,
+    /// As many delayed records wait as a limit allows. This attempt has stored nothing. Status RESOURCE_EXHAUSTED.
+    DelayLimitReached = 72,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2452,6 +2461,8 @@ impl ErrorCode {
             Self::IncompatibleSchema => "ERROR_CODE_INCOMPATIBLE_SCHEMA",
             Self::SchemaInUse => "ERROR_CODE_SCHEMA_IN_USE",
             Self::InvalidRecord => "ERROR_CODE_INVALID_RECORD",
+            Self::OffsetConflict => "ERROR_CODE_OFFSET_CONFLICT",
+            Self::DelayLimitReached => "ERROR_CODE_DELAY_LIMIT_REACHED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2536,6 +2547,8 @@ impl ErrorCode {
             "ERROR_CODE_INCOMPATIBLE_SCHEMA" => Some(Self::IncompatibleSchema),
             "ERROR_CODE_SCHEMA_IN_USE" => Some(Self::SchemaInUse),
             "ERROR_CODE_INVALID_RECORD" => Some(Self::InvalidRecord),
+            "ERROR_CODE_OFFSET_CONFLICT" => Some(Self::OffsetConflict),
+            "ERROR_CODE_DELAY_LIMIT_REACHED" => Some(Self::DelayLimitReached),
             _ => None,
         }
     }
@@ -3165,6 +3178,25 @@ pub struct ProduceRequest {
     /// the deleted topic. Empty: only the name is used.
     #[prost(bytes = "bytes", tag = "11")]
     pub topic_id: ::prost::bytes::Bytes,
+    /// Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
+    /// their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
+    /// broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
+    /// records in the partition. A broker below version 0.10 ignores the field: see `accepts_delays_and_conditions`.
+    /// Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
+    #[prost(message, optional, tag = "12")]
+    pub delay: ::core::option::Option<Delay>,
+    /// Writes the records only if the partition has no record at this offset or after it, and does not end before it.
+    /// Markers and records of aborted transactions do not count: the records then land after them. All records are
+    /// written, or none, so they must fit one batch. Needs `partition` and ACKS_ALL. Not allowed with `delay`. With a
+    /// producer or a `write_id`, the retry of a write that succeeded is answered with success. A broker below version 0.10
+    /// ignores the field.
+    /// Errors: OFFSET_CONFLICT, INCOMPATIBLE_FEATURE_LEVEL.
+    #[prost(int64, optional, tag = "13")]
+    pub expected_offset: ::core::option::Option<i64>,
+    /// Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
+    /// bytes that no other write has, such as a UUID, and repeat it in each retry.
+    #[prost(string, tag = "14")]
+    pub write_id: ::prost::alloc::string::String,
     /// The records to write.
     #[prost(oneof = "produce_request::Payload", tags = "3, 4")]
     pub payload: ::core::option::Option<produce_request::Payload>,
@@ -3181,6 +3213,33 @@ pub mod produce_request {
         /// batch unchanged.
         #[prost(bytes, tag = "4")]
         RecordBatch(::prost::bytes::Bytes),
+    }
+}
+/// When records are due. A record can have values of its own, which come first, in the headers `thalweg-delay`
+/// (milliseconds, or a number with a unit such as `10m`), `thalweg-deliver-at` (milliseconds since the Unix epoch) and
+/// `thalweg-delay-id`. The values of these headers are text.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Delay {
+    /// The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.
+    /// Empty: each record gets an id of its own.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    /// At most 366 days from now. Absent: each record has a header with its time.
+    #[prost(oneof = "delay::Due", tags = "1, 2")]
+    pub due: ::core::option::Option<delay::Due>,
+}
+/// Nested message and enum types in `Delay`.
+pub mod delay {
+    /// At most 366 days from now. Absent: each record has a header with its time.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Due {
+        /// So many milliseconds after the records are stored, by the cluster's clock.
+        #[prost(uint64, tag = "1")]
+        AfterMs(u64),
+        /// At this time, in milliseconds since the Unix epoch. Records with a time in the past are due at once. A time
+        /// before the year 2001 is refused, because it probably counts seconds.
+        #[prost(int64, tag = "2")]
+        AtMs(i64),
     }
 }
 /// Identifies plain records of an idempotent producer.
@@ -3209,6 +3268,10 @@ pub struct ProduceResponse {
     /// ACKS_NONE.
     #[prost(message, repeated, tag = "2")]
     pub positions: ::prost::alloc::vec::Vec<RecordPosition>,
+    /// With `delay`: the id of each plain record, in the order of the request. It is empty for a record that was not
+    /// stored.
+    #[prost(string, repeated, tag = "3")]
+    pub delay_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result for one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3216,10 +3279,10 @@ pub struct ProduceResult {
     /// The partition.
     #[prost(int32, tag = "1")]
     pub partition: i32,
-    /// The first record's offset; -1 for ACKS_NONE or an error.
+    /// The first record's offset; -1 for ACKS_NONE, delayed records or an error.
     #[prost(int64, tag = "2")]
     pub base_offset: i64,
-    /// The last record's offset; -1 for ACKS_NONE or an error.
+    /// The last record's offset; -1 for ACKS_NONE, delayed records or an error.
     #[prost(int64, tag = "3")]
     pub last_offset: i64,
     /// The leader's time at the append, in milliseconds since the Unix epoch, if the topic uses LogAppendTime;
@@ -3239,6 +3302,10 @@ pub struct ProduceResult {
     /// Why the records of this partition were not written. Set only if the request writes to several partitions.
     #[prost(message, optional, tag = "8")]
     pub error: ::core::option::Option<Error>,
+    /// With `delay`: a record for which no id was chosen has this text as its id, followed by the record's index in the
+    /// batch as a decimal number.
+    #[prost(string, tag = "9")]
+    pub delay_id_prefix: ::prost::alloc::string::String,
 }
 /// How safely an acknowledged batch is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3259,7 +3326,7 @@ pub struct RecordPosition {
     /// The partition.
     #[prost(int32, tag = "1")]
     pub partition: i32,
-    /// The offset; -1 if the record was not written. The partition's result gives the reason.
+    /// The offset; -1 if the record is delayed or was not written. The partition's result gives the reason.
     #[prost(int64, tag = "2")]
     pub offset: i64,
 }
@@ -3342,6 +3409,10 @@ pub struct ProduceStreamOpened {
     /// Whether the server knows `next_transaction_follows` of a commit. Never set that field otherwise.
     #[prost(bool, tag = "4")]
     pub accepts_next_transaction: bool,
+    /// Whether the server knows `delay` and `expected_offset` of a write. Never set these fields otherwise: the records
+    /// would be appended at once, and without the condition.
+    #[prost(bool, tag = "5")]
+    pub accepts_delays_and_conditions: bool,
 }
 /// The answer to one request.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -14591,6 +14662,605 @@ pub mod queue_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.v1.QueueService";
     impl<T> tonic::server::NamedService for QueueServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// The topics to describe.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeDelaysRequest {
+    /// The topic's name. Empty: all topics.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+}
+/// How many records wait.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeDelaysResponse {
+    /// The topics with waiting records, ordered by name.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicDelays>,
+}
+/// The records that wait for one topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicDelays {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The number of records, with those of open transactions.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// About how many bytes they take, without replicas.
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// When the next record is due, in milliseconds since the Unix epoch. Absent if all are undeliverable or belong to open
+    /// transactions.
+    #[prost(int64, optional, tag = "4")]
+    pub next_due_ms: ::core::option::Option<i64>,
+    /// The longest time for which a record has been due without being appended, in milliseconds.
+    #[prost(uint64, tag = "5")]
+    pub lateness_ms: u64,
+    /// How many of the records are undeliverable, because the topic that they were written to is deleted. A new topic with
+    /// its name does not get them. They stay until they are cancelled, or the topic is restored.
+    #[prost(uint64, tag = "6")]
+    pub undeliverable_records: u64,
+}
+/// The records to list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDelayedRecordsRequest {
+    /// The topic's name. The topic may be deleted.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only those of this partition.
+    #[prost(int32, optional, tag = "2")]
+    pub partition: ::core::option::Option<i32>,
+    /// Only those with this id. Empty: all.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    /// The most records of the answer. 0 = 100. At most 1,000. An answer with large records has fewer.
+    #[prost(uint32, tag = "4")]
+    pub limit: u32,
+    /// The `next_page_token` of the previous answer. Empty: the first page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// Records that wait.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDelayedRecordsResponse {
+    /// The records, ordered by their times.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<DelayedRecord>,
+    /// Continues the list. Empty at its end.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// A record that waits.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DelayedRecord {
+    /// The id by which it can be cancelled.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Its partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// When it is due, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub due_ms: i64,
+    /// When it was stored, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub stored_ms: i64,
+    /// Its key, value, headers and timestamp. The offset is -1.
+    #[prost(message, optional, tag = "5")]
+    pub record: ::core::option::Option<Record>,
+    /// Whether the topic that it was written to is deleted.
+    #[prost(bool, tag = "6")]
+    pub undeliverable: bool,
+}
+/// The records to cancel. Set exactly one of `ids`, `all` and `undeliverable`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelDelayedRecordsRequest {
+    /// The topic's name. The topic may be deleted.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// All records with one of these ids. At most 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// All records.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
+    /// The records of deleted topics with this name. Needs the same right as `all`.
+    #[prost(bool, tag = "4")]
+    pub undeliverable: bool,
+    /// Only those of this partition. The call then needs less work.
+    #[prost(int32, optional, tag = "5")]
+    pub partition: ::core::option::Option<i32>,
+}
+/// The result of a cancellation. Both numbers are 0 if no such record waits, for example because it is delivered.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelDelayedRecordsResponse {
+    /// The number of records that are cancelled.
+    #[prost(uint64, tag = "1")]
+    pub cancelled: u64,
+    /// The number of records whose delivery has begun, and which cannot be cancelled any more.
+    #[prost(uint64, tag = "2")]
+    pub too_late: u64,
+}
+/// Generated client implementations.
+pub mod delay_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
+    /// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
+    /// order of their times, and those with equal times in the order of their writes.
+    ///
+    /// Any broker accepts every call.
+    /// Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
+    #[derive(Debug, Clone)]
+    pub struct DelayServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl DelayServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> DelayServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DelayServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DelayServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Counts the records that wait, for each topic that the caller may describe.
+        pub async fn describe_delays(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeDelaysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeDelaysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.DelayService/DescribeDelays",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("thalweg.v1.DelayService", "DescribeDelays"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the records that wait for a topic, the next one first. Leaves out those of open transactions. Needs the right
+        /// to read the topic.
+        pub async fn list_delayed_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDelayedRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.DelayService/ListDelayedRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.DelayService", "ListDelayedRecords"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
+        /// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
+        /// Errors: INCOMPATIBLE_FEATURE_LEVEL.
+        pub async fn cancel_delayed_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelDelayedRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.v1.DelayService/CancelDelayedRecords",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("thalweg.v1.DelayService", "CancelDelayedRecords"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod delay_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DelayServiceServer.
+    #[async_trait]
+    pub trait DelayService: std::marker::Send + std::marker::Sync + 'static {
+        /// Counts the records that wait, for each topic that the caller may describe.
+        async fn describe_delays(
+            &self,
+            request: tonic::Request<super::DescribeDelaysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeDelaysResponse>,
+            tonic::Status,
+        >;
+        /// Lists the records that wait for a topic, the next one first. Leaves out those of open transactions. Needs the right
+        /// to read the topic.
+        async fn list_delayed_records(
+            &self,
+            request: tonic::Request<super::ListDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDelayedRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
+        /// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
+        /// Errors: INCOMPATIBLE_FEATURE_LEVEL.
+        async fn cancel_delayed_records(
+            &self,
+            request: tonic::Request<super::CancelDelayedRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelDelayedRecordsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
+    /// once, when it is due, with the headers `thalweg-delay-id` and `thalweg-due-ms`. A partition gets its records in the
+    /// order of their times, and those with equal times in the order of their writes.
+    ///
+    /// Any broker accepts every call.
+    /// Errors of all calls: LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT.
+    #[derive(Debug)]
+    pub struct DelayServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DelayServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DelayServiceServer<T>
+    where
+        T: DelayService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/thalweg.v1.DelayService/DescribeDelays" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeDelaysSvc<T: DelayService>(pub Arc<T>);
+                    impl<
+                        T: DelayService,
+                    > tonic::server::UnaryService<super::DescribeDelaysRequest>
+                    for DescribeDelaysSvc<T> {
+                        type Response = super::DescribeDelaysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeDelaysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayService>::describe_delays(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeDelaysSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.DelayService/ListDelayedRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDelayedRecordsSvc<T: DelayService>(pub Arc<T>);
+                    impl<
+                        T: DelayService,
+                    > tonic::server::UnaryService<super::ListDelayedRecordsRequest>
+                    for ListDelayedRecordsSvc<T> {
+                        type Response = super::ListDelayedRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDelayedRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayService>::list_delayed_records(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDelayedRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.v1.DelayService/CancelDelayedRecords" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelDelayedRecordsSvc<T: DelayService>(pub Arc<T>);
+                    impl<
+                        T: DelayService,
+                    > tonic::server::UnaryService<super::CancelDelayedRecordsRequest>
+                    for CancelDelayedRecordsSvc<T> {
+                        type Response = super::CancelDelayedRecordsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelDelayedRecordsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DelayService>::cancel_delayed_records(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelDelayedRecordsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DelayServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.v1.DelayService";
+    impl<T> tonic::server::NamedService for DelayServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

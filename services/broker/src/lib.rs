@@ -7,6 +7,7 @@
 //!                                    ├─► produce, read ─► local ─► thalweg-partition (replicas, logs)
 //!                                    ├─► forward ─► peers (calls to other brokers)
 //!                                    └─► queue, group, transaction ─► coordinator (calls to the coordinators)
+//!   produce ─► delay (the shards of delayed records) ─► transaction, peers
 //!   store (backups and restores of topics) ─► group, forward, thalweg-tier (the object store)
 //!   controller (registration, heartbeats, ISR changes, reports) ─► the controllers
 //! ```
@@ -19,6 +20,7 @@ mod byte_budget;
 pub mod config;
 pub mod controller;
 mod coordinator;
+mod delay;
 mod forward;
 mod group;
 mod grpc;

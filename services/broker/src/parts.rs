@@ -5,6 +5,7 @@ use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
 use crate::controller::{ControllerLink, Reports, tier_context};
 use crate::coordinator::{CoordinatorStreams, Coordinators};
+use crate::delay::Delays;
 use crate::forward::Forwarder;
 use crate::group::Groups;
 use crate::local::Local;
@@ -153,6 +154,7 @@ impl Parts {
             access: Arc::clone(&access),
             transactions: Arc::clone(&transactions),
             schemas: Arc::new(Schemas::new(&local, &coordinators)),
+            delays: Arc::new(Delays::new(&transactions)),
             leases: Default::default(),
         });
         let forwarder = Arc::new(Forwarder {

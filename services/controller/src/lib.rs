@@ -163,6 +163,7 @@ impl Controller {
         let on_demand = TopicsOnDemand {
             transactions: InternalTopic::transactions(&config),
             schemas: InternalTopic::schemas(&config),
+            delayed: InternalTopic::delayed(&config),
         };
         // The server stops only after leadership was handed over, so that calls are answered until then.
         let serving = Shutdown::new();

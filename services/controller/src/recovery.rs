@@ -26,7 +26,7 @@ use thalweg_core::metadata::command::{
     BeginRecovery, ElectRecovered, Recovery, RefreshedConfig, RestoreTopic,
 };
 use thalweg_core::metadata::limits::MAX_PARTITION_CHANGES;
-use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
+use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC};
 use thalweg_core::metadata::{Command, MetadataImage, Response as Applied};
 use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, MetadataVersion, TopicId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
@@ -405,9 +405,10 @@ impl Recoveries {
     ) -> Option<Result<RestoreTopic, ApiError>> {
         let received = self.lock();
         let all = received.set_aside(image);
-        // A broker may have stopped before it saved metadata with the topic. An empty registry would give its ids again.
-        let is_internal =
-            |topic: &SetAsideTopic| topic.internal || (name == SCHEMAS_TOPIC && topic.known_at.get() == 0);
+        // A broker may have stopped before it saved metadata with the topic. A new one must not replace its data.
+        let is_internal = |topic: &SetAsideTopic| {
+            topic.internal || ([SCHEMAS_TOPIC, DELAYED_TOPIC].contains(&name) && topic.known_at.get() == 0)
+        };
         let mut found = all.into_iter().filter(|(_, holders)| {
             holders.iter().any(|(_, topic)| is_internal(topic) && topic.name.as_str() == name)
         });

@@ -6,6 +6,7 @@ mod admin;
 pub mod bench;
 mod cleaner;
 mod connection_limits;
+pub mod delays;
 mod group_config;
 mod groups;
 mod http;
@@ -96,6 +97,8 @@ pub enum Command {
     Group(GroupArgs),
     /// Work on queues, in which many workers share single records, and manage them
     Queue(queues::QueueArgs),
+    /// Count, list and cancel delayed records
+    Delayed(delays::DelayedArgs),
     /// Register, check, list, show and delete schemas
     Schema(schemas::SchemaArgs),
     /// List, describe and abort transactions

@@ -79,6 +79,8 @@ impl CliError {
             ErrorCode::MessageTooLarge => {
                 Some(format!("raise the limit: thalweg topic alter {topic} --config max.message.bytes=BYTES"))
             }
+            ErrorCode::OffsetConflict => Some("read the records from the expected offset on, and decide again".to_owned()),
+            ErrorCode::DelayLimitReached => Some(format!("see what waits: thalweg delayed list {topic}")),
             ErrorCode::InvalidRecord => {
                 Some(format!("the topic validates records against the subjects {topic}-value and {topic}-key; thalweg produce writes JSON for them with --encode and --encode-key"))
             }

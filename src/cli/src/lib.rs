@@ -91,6 +91,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Produce(args) => traced("thalweg-produce", commands::produce::run(&global, args)).await,
         Command::Consume(args) => traced("thalweg-consume", commands::consume::run(&global, *args)).await,
         Command::Queue(args) => commands::queue::run(&global, args).await,
+        Command::Delayed(args) => commands::delayed::run(&global, args).await,
         Command::Schema(args) => commands::schema::run(&global, args).await,
         Command::Group(args) => commands::group::run(&global, args).await,
         Command::Transaction(args) => commands::transaction::run(&global, args).await,

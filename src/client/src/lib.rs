@@ -125,9 +125,9 @@ pub use error::{ClientError, ConfigError};
 pub use metadata::{PartitionMetadata, TopicMetadata};
 pub use net::{BoxedIo, Connector, Io, TcpConnector, Token, TokenError};
 pub use producer::{
-    Acks, Delivery, DeliveryError, OwnedHeader, OwnedRecord, Partitioner, PartitionerFn, Producer,
-    ProducerConfig, ProducerInterceptor, ProducerRecord, Record, RecordMetadata, SendError, Serializer,
-    TypedProducer, serializers,
+    Acks, Delay, DelayedDelivery, DelayedRecord, Delivery, DeliveryError, OwnedHeader, OwnedRecord,
+    Partitioner, PartitionerFn, Producer, ProducerConfig, ProducerInterceptor, ProducerRecord, Record,
+    RecordMetadata, SendError, Serializer, TypedProducer, serializers,
 };
 pub use queue::{Job, JobError, Worker, WorkerConfig};
 pub use raw::{RawAck, RawProduceStream};

@@ -40,6 +40,8 @@ pub(crate) struct ProduceLink {
     pub(crate) accepts_commits: bool,
     /// Whether writes of the next transaction may follow a commit before it is answered.
     pub(crate) accepts_next_transaction: bool,
+    /// Whether writes may be delayed or expect an offset.
+    pub(crate) accepts_delays_and_conditions: bool,
     /// Whether the broker is the leader, or forwards the requests.
     routing: proto::Routing,
 }
@@ -209,6 +211,7 @@ impl ProduceLink {
             max_in_flight_bytes: bytes(limits.max_in_flight_bytes),
             max_request_bytes: bytes(limits.max_request_bytes),
             accepts_commits: limits.accepts_commits,
+            accepts_delays_and_conditions: limits.accepts_delays_and_conditions,
             accepts_next_transaction: limits.accepts_next_transaction
                 && routing == proto::Routing::LeaderOnly,
             routing,

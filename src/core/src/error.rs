@@ -187,6 +187,10 @@ codes! {
     SchemaInUse = 69, "SCHEMA_IN_USE", No;
     /// A record does not fit its schema.
     InvalidRecord = 70, "INVALID_RECORD", No;
+    /// The partition does not end at the offset that the write expects.
+    OffsetConflict = 71, "OFFSET_CONFLICT", No;
+    /// As many delayed records wait as a limit allows.
+    DelayLimitReached = 72, "DELAY_LIMIT_REACHED", No;
 }
 
 impl ErrorCode {

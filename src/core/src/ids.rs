@@ -120,6 +120,9 @@ impl ProducerId {
     /// The batch does not come from an idempotent producer.
     pub const NONE: ProducerId = ProducerId(-1);
 
+    /// The ids that stand for the `write_id` of a conditional write. No producer gets them.
+    pub const OF_WRITES: std::ops::Range<i64> = 1 << 51..1 << 52;
+
     /// The ids that belong to an owner. They are below 2^53, so that readers of JSON do not round them.
     pub const OWNED: std::ops::Range<i64> = 1 << 52..1 << 53;
 

@@ -1,5 +1,5 @@
 //! The domain model of Thalweg: ids, record batches, errors, topic configuration, cluster metadata,
-//! consumer groups, queues, transactions and access rules. The crate only contains values and pure functions. Time
+//! consumer groups, queues, delayed records, transactions and access rules. The crate only contains values and pure functions. Time
 //! and randomness are passed in as arguments, so that the same code runs in a service, in a test and in a
 //! deterministic simulation.
 #![forbid(unsafe_code)]
@@ -9,6 +9,7 @@ pub mod backoff;
 pub mod batch;
 pub mod compression;
 pub mod config;
+pub mod delay;
 pub mod error;
 pub mod follower_reads;
 pub mod group;

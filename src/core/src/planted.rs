@@ -80,11 +80,21 @@ pub enum Bug {
     QueueRetryFreesKey,
     /// A new schema gets the id after the highest one that still exists.
     SchemaIdReturns,
+    /// A record is due when this machine's clock says so.
+    DelayTrustsClock,
+    /// A delivery of delayed records that has begun is taken for done when it is tried again.
+    DeliveryNotRepeated,
+    /// A delivery of delayed records that is tried again has a new producer epoch.
+    DeliveryWithNewEpoch,
+    /// A cancellation does not know which records are being delivered.
+    CancelTooLate,
+    /// A conditional write ignores the records that are not committed yet.
+    ConditionIgnoresUncommitted,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 33] = [
+    pub const ALL: [Bug; 38] = [
         Bug::HighWatermarkAhead,
         Bug::TruncateToHighWatermark,
         Bug::AckBeforeSync,
@@ -118,6 +128,11 @@ impl Bug {
         Bug::QueueForgetsLocks,
         Bug::QueueRetryFreesKey,
         Bug::SchemaIdReturns,
+        Bug::DelayTrustsClock,
+        Bug::DeliveryNotRepeated,
+        Bug::DeliveryWithNewEpoch,
+        Bug::CancelTooLate,
+        Bug::ConditionIgnoresUncommitted,
     ];
 
     /// The name of the bug.
@@ -156,6 +171,11 @@ impl Bug {
             Bug::QueueForgetsLocks => "queue-forgets-locks",
             Bug::QueueRetryFreesKey => "queue-retry-frees-key",
             Bug::SchemaIdReturns => "schema-id-returns",
+            Bug::DelayTrustsClock => "delay-trusts-clock",
+            Bug::DeliveryNotRepeated => "delivery-not-repeated",
+            Bug::DeliveryWithNewEpoch => "delivery-with-new-epoch",
+            Bug::CancelTooLate => "cancel-too-late",
+            Bug::ConditionIgnoresUncommitted => "condition-ignores-uncommitted",
         }
     }
 

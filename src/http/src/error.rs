@@ -82,6 +82,9 @@ impl HttpError {
         if let Some((index, _)) = self.error.record() {
             error["record_index"] = json!(index);
         }
+        if let Some(end) = self.error.end_offset() {
+            error["end_offset"] = json!(end.get());
+        }
         error
     }
 
@@ -106,6 +109,8 @@ impl From<ApiError> for HttpError {
     fn from(error: ApiError) -> HttpError {
         let status = match grpc_code(error.code) {
             _ if error.code == ErrorCode::MessageTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            // Waiting a second would not help.
+            _ if error.code == ErrorCode::DelayLimitReached => StatusCode::CONFLICT,
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
             Code::Unauthenticated => StatusCode::UNAUTHORIZED,
             Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -153,6 +158,10 @@ fn remedy(code: ErrorCode, status: StatusCode) -> &'static str {
         (ErrorCode::WrongGroupKind, _) => "use /groups for consumer groups, and /queues for queues",
         (ErrorCode::TopicAlreadyExists, _) => "use that topic, or choose another name",
         (ErrorCode::OffsetOutOfRange, _) => "choose an offset in that range, or from=earliest",
+        (ErrorCode::OffsetConflict, _) => "read the records from the expected offset on, and decide again",
+        (ErrorCode::DelayLimitReached, _) => {
+            "see what waits with GET /topics/NAME/delayed, or raise the limit"
+        }
         (ErrorCode::InvalidRecord, _) => "send JSON that fits the subject's schema, with encode=true",
         (ErrorCode::UnknownSubject | ErrorCode::UnknownSchema, _) => {
             "list the subjects with GET /subjects, or register a schema with: thalweg schema register"

@@ -9,6 +9,7 @@ mod assets;
 mod body;
 mod cookie;
 mod credential;
+mod delays;
 mod error;
 mod groups;
 mod guard;
@@ -133,6 +134,8 @@ impl Front {
                 let options = write::Options::parse(query, &head.headers)?;
                 write::write(upstream, name, options, &self.bodies, &head, body).await
             }
+            (["topics", name, "delayed"], &Method::GET) => delays::list(upstream, name, query).await,
+            (["topics", name, "delayed"], &Method::DELETE) => delays::cancel(upstream, name, query).await,
             (["groups"], &Method::GET) => groups::list(upstream, query).await,
             (["groups", id], &Method::GET) => groups::describe(upstream, id, query).await,
             (["queues", id], &Method::GET) => queues::describe(upstream, id, query).await,
@@ -157,6 +160,7 @@ impl Front {
             (["topics"] | ["groups"] | ["groups", _], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["topics", _], _) => Err(HttpError::wrong_method("GET, HEAD, PUT, DELETE")),
             (["topics", _, "records"], _) => Err(HttpError::wrong_method("GET, HEAD, POST")),
+            (["topics", _, "delayed"], _) => Err(HttpError::wrong_method("GET, HEAD, DELETE")),
             (["session"], _) => Err(HttpError::wrong_method("POST, DELETE")),
             _ => Err(HttpError::refused(
                 StatusCode::NOT_FOUND,

@@ -19,6 +19,14 @@ pub(crate) fn decode_path(part: &str) -> String {
     percent_decode_str(part).decode_utf8_lossy().into_owned()
 }
 
+/// Parses a time in RFC 3339. Returns milliseconds since the Unix epoch.
+pub(crate) fn parse_time(text: &str) -> Option<i64> {
+    // The plus of a time zone becomes a space in a URL.
+    let parse = |text: &str| text.parse::<jiff::Timestamp>().ok();
+    let with_plus = || text.rsplit_once(' ').and_then(|(time, zone)| parse(&format!("{time}+{zone}")));
+    Some(parse(text).or_else(with_plus)?.as_millisecond())
+}
+
 impl Query {
     /// Values stay bytes, because a key need not be text.
     pub(crate) fn parse(text: &str) -> Query {

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_core::Timestamp;
+use thalweg_core::partitioner::partition_for_key;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
@@ -55,6 +56,9 @@ pub(crate) struct Options {
     partition: Option<i32>,
     keeps_partitions: bool,
     encoding: Encoding,
+    delay: Option<v1::Delay>,
+    expected_offset: Option<i64>,
+    write_id: String,
 }
 
 /// A record, with the partition that its line names.
@@ -87,6 +91,9 @@ impl Options {
             partition: query.number("partition")?,
             keeps_partitions: query.flag("keep_partitions")?.unwrap_or(false),
             encoding,
+            delay: crate::delays::parse(&mut query)?,
+            expected_offset: query.number("expect_offset")?,
+            write_id: query.text("write_id")?,
         };
         query.finish().map(|()| options)
     }
@@ -210,7 +217,7 @@ pub(crate) async fn write(
     let mut places = vec![Value::Null; records.len()];
     let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
     let calls = Vec::from_iter(
-        calls.map(|(partition, records)| produce(upstream.clone(), topic, partition, records)),
+        calls.map(|(partition, records)| produce(upstream.clone(), topic, options, partition, records)),
     );
     let (mut answers, mut errors) = (stream::iter(calls).buffered(CALLS_AT_ONCE), Vec::new());
     while let Some((indexes, answer)) = answers.next().await {
@@ -219,9 +226,13 @@ pub(crate) async fn write(
             .unwrap_or_default();
         let failed = answer.results.iter().filter_map(|result| result.error.as_ref());
         errors.extend(failed.map(|error| HttpError::from(ApiError::from_proto(error))));
-        for (index, place) in indexes.into_iter().zip(answer.positions).filter(|(_, place)| place.offset >= 0)
-        {
-            places[index] = json!({"partition": place.partition, "offset": place.offset});
+        let mut ids = answer.delay_ids.into_iter();
+        for (index, place) in indexes.into_iter().zip(answer.positions) {
+            places[index] = match ids.next().filter(|id| !id.is_empty()) {
+                Some(id) => json!({"partition": place.partition, "delay_id": id}),
+                None if place.offset >= 0 => json!({"partition": place.partition, "offset": place.offset}),
+                None => Value::Null,
+            };
         }
     }
     let written = places.iter().filter(|place| !place.is_null()).count();
@@ -244,9 +255,9 @@ async fn by_partition(
     options: &Options,
     records: Vec<Line>,
 ) -> Result<BTreeMap<Option<i32>, Vec<(usize, v1::Record)>>, HttpError> {
-    let mut count = 0;
+    let (mut count, is_conditional) = (0, options.expected_offset.is_some());
     if options.partition.is_none()
-        && records.iter().any(|(record, named)| record.key.is_none() && named.is_some())
+        && (is_conditional || records.iter().any(|(record, named)| record.key.is_none() && named.is_some()))
     {
         count = partition_count(upstream, topic).await?;
     }
@@ -254,7 +265,17 @@ async fn by_partition(
     for (index, (record, named)) in records.into_iter().enumerate() {
         let keeps =
             |named: &i32| options.keeps_partitions || (record.key.is_none() && (*named as usize) < count);
-        sorted.entry(options.partition.or(named.filter(keeps))).or_default().push((index, record));
+        // A conditional write must name its partition.
+        let chosen = match (&record.key, count as u32) {
+            (_, 1) if is_conditional => Some(0),
+            (Some(key), count @ 2..) if is_conditional => Some(partition_for_key(key, count).get()),
+            _ => None,
+        };
+        sorted.entry(options.partition.or(named.filter(keeps)).or(chosen)).or_default().push((index, record));
+    }
+    if is_conditional && (sorted.len() != 1 || sorted.contains_key(&None)) {
+        let message = "a conditional write needs at least one record, and all must go to one partition";
+        return Err(HttpError::invalid(message, "name the partition, or give all records the same key"));
     }
     Ok(sorted)
 }
@@ -269,12 +290,21 @@ async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpE
 async fn produce(
     upstream: Upstream,
     topic: &str,
+    options: &Options,
     partition: Option<i32>,
     records: Vec<(usize, v1::Record)>,
 ) -> (Vec<usize>, Result<v1::ProduceResponse, HttpError>) {
     let (indexes, records) = records.into_iter().unzip();
     let payload = Some(Payload::Records(v1::RecordSet { records }));
-    let request = v1::ProduceRequest { topic: topic.to_owned(), partition, payload, ..Default::default() };
+    let request = v1::ProduceRequest {
+        topic: topic.to_owned(),
+        partition,
+        payload,
+        delay: options.delay.clone(),
+        expected_offset: options.expected_offset,
+        write_id: options.write_id.clone(),
+        ..Default::default()
+    };
     let answer = ProducerServiceClient::new(upstream).produce(request).await;
     (indexes, answer.map(tonic::Response::into_inner).map_err(HttpError::from))
 }

@@ -6,4 +6,4 @@ mod print;
 pub mod walk;
 
 pub use parse::{Exported, is_export, is_record, parse};
-pub use print::{bytes_json, decoded_line, fields_json, record_json};
+pub use print::{bytes_json, decoded_line, delayed_json, delays_json, fields_json, record_json};

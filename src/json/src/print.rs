@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use thalweg_core::batch::RecordView;
-use thalweg_proto::v1::DecodedRecord;
+use thalweg_proto::v1::{DecodedRecord, DelayedRecord, TopicDelays};
 
 /// Converts a record to a JSON object.
 pub fn record_json(partition: i32, record: &RecordView<'_>) -> Value {
@@ -31,6 +31,29 @@ pub fn fields_json<'a>(
         "key": bytes_json(key),
         "value": bytes_json(value),
         "headers": Vec::from_iter(headers),
+    })
+}
+
+/// A record that waits: the fields of [`record_json`], and those of its delay.
+pub fn delayed_json(delayed: &DelayedRecord) -> Value {
+    let record = delayed.record.clone().unwrap_or_default();
+    let headers = record.stored_headers().map(|header| (header.key, header.value));
+    let position = (delayed.partition, record.offset, record.timestamp_ms.unwrap_or_default());
+    let mut json = fields_json(position, record.key.as_deref(), record.value.as_deref(), headers);
+    (json["delay_id"], json["due_ms"]) = (json!(delayed.id), json!(delayed.due_ms));
+    (json["stored_ms"], json["undeliverable"]) = (json!(delayed.stored_ms), json!(delayed.undeliverable));
+    json
+}
+
+/// The counts of a topic's delayed records.
+pub fn delays_json(counts: &TopicDelays) -> Value {
+    json!({
+        "topic": counts.topic,
+        "records": counts.records,
+        "bytes": counts.bytes,
+        "next_due_ms": counts.next_due_ms,
+        "lateness_ms": counts.lateness_ms,
+        "undeliverable_records": counts.undeliverable_records,
     })
 }
 

@@ -21,7 +21,7 @@ use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_core::access::{Operation, Resource};
 use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::shards::SHARDED_TOPICS;
+use thalweg_core::metadata::shards::INTERNAL_TOPICS;
 use thalweg_core::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::{ApiError, v1};
 
@@ -68,7 +68,7 @@ async fn look_up_existing(call: &Call, names: Option<&[String]>) -> Result<v1::M
     let ask = |topics: &[String]| call.operations.metadata(v1::MetadataRequest { topics: topics.to_vec() });
     let Some(names) = names else {
         // The operation describes internal topics only if they are named.
-        let internal = SHARDED_TOPICS.into_iter();
+        let internal = INTERNAL_TOPICS.into_iter();
         let visible =
             internal.filter(|topic| call.operations.may(Operation::Describe, Resource::topic(topic)));
         let visible = Vec::from_iter(visible.map(str::to_owned));

@@ -124,6 +124,7 @@ pub fn of_produce(error: &ApiError) -> i16 {
         // Clients repeat the batch at the same leader.
         E::ConcurrentTransactions | E::CoordinatorNotAvailable | E::Throttled => NOT_ENOUGH_REPLICAS,
         E::InvalidTransactionState => INVALID_TXN_STATE,
+        E::DelayLimitReached => POLICY_VIOLATION,
         E::StorageError => KAFKA_STORAGE_ERROR,
         E::UnknownProducerId => UNKNOWN_PRODUCER_ID,
         E::UnsupportedCompression => UNSUPPORTED_COMPRESSION_TYPE,

@@ -117,13 +117,13 @@ pub trait Operations: Send + Sync {
     /// Checks a batch against the schemas of its topic. Each batch must pass this before it is appended.
     fn validate<'a>(&'a self, batch: &'a BatchToWrite<'a>) -> BoxFuture<'a, Result<(), ApiError>>;
 
-    /// Appends one batch to a partition that the broker leads, before it returns. With `replicated_within`,
+    /// Appends batches to partitions that the broker leads. With `replicated_within`,
     /// the caller waits for the in-sync replicas for at most that time.
-    fn append(
-        &self,
-        batch: BatchToWrite<'_>,
+    fn append<'a>(
+        &'a self,
+        batches: Vec<BatchToWrite<'a>>,
         replicated_within: Option<Duration>,
-    ) -> Result<Appended, ApiError>;
+    ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>>;
 
     /// The records for which a topic has refused a batch, each with its index and its error.
     fn invalid_records(&self, topic: &str, batch: &[u8]) -> Vec<(i32, ApiError)>;

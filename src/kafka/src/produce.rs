@@ -284,10 +284,7 @@ async fn append(
         results.push(result);
     }
     let appended = match transactional_id {
-        None => valid
-            .into_iter()
-            .map(|batch| operations.append(batch, (*acks == -1).then_some(*timeout)))
-            .collect(),
+        None => operations.append(valid, (*acks == -1).then_some(*timeout)).await,
         Some(id) => {
             operations
                 .append_in_transaction(TransactionalWrite { id, only_verifies, batches: valid }, *timeout)

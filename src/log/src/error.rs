@@ -141,6 +141,12 @@ pub enum AppendError {
         /// The limit in bytes.
         limit: u64,
     },
+    /// The log does not end where the caller expects.
+    #[error("the log ends at offset {end}, and not where the write expects")]
+    EndsElsewhere {
+        /// The log's end.
+        end: Offset,
+    },
     /// A replicated batch does not continue the log.
     #[error("a batch at offset {found} does not continue the log, which ends at {expected}")]
     NotContinuous {
@@ -187,6 +193,7 @@ impl AppendError {
         match self {
             AppendError::Storage(err) => err.code(),
             AppendError::Producer(err) => err.code(),
+            AppendError::EndsElsewhere { .. } => ErrorCode::OffsetConflict,
             AppendError::LargerThanSegment { .. } => ErrorCode::MessageTooLarge,
             AppendError::NotContinuous { .. } | AppendError::MissedDeletes => ErrorCode::InvalidRequest,
             AppendError::StaleEpoch { .. } => ErrorCode::FencedLeaderEpoch,

@@ -79,14 +79,35 @@ pub struct BatchToAppend<'a> {
     pub joined: bool,
     /// How the sequence is checked. In a shared epoch, the log also checks whether the partition has joined.
     pub rules: SequenceRules,
+    /// The offset from which on the partition must have no records. Markers and aborted transactions do not count.
+    pub expected: Option<Offset>,
     /// The span of this append, if the batch is traced.
     pub span: Option<&'a AppendSpan>,
+}
+
+/// How to append a batch that is checked. The fields are as in [`BatchToAppend`].
+#[derive(Debug, Clone, Copy)]
+pub struct Terms<'a> {
+    /// What must hold before the write is acknowledged.
+    pub acks: Acks,
+    /// How the sequence is checked.
+    pub rules: SequenceRules,
+    /// The offset at which the log must end.
+    pub end: Option<Offset>,
+    /// The span of this append.
+    pub span: Option<&'a AppendSpan>,
+}
+
+impl Terms<'_> {
+    /// For a batch that the broker has built itself.
+    pub const OWN: Terms<'static> =
+        Terms { acks: Acks::All, rules: SequenceRules::FromZero, end: None, span: None };
 }
 
 /// Appends a batch. Does not wait, unless the process has so many open files that some must be closed first.
 ///
 /// Errors: those of the batch (`CORRUPT_BATCH` and similar), `NOT_ENOUGH_REPLICAS`, `INVALID_TIMESTAMP`, a
-/// wrong producer sequence or epoch, `STORAGE_ERROR`. For a batch of a transaction also
+/// wrong producer sequence or epoch, `OFFSET_CONFLICT`, `STORAGE_ERROR`. For a batch of a transaction also
 /// `CONCURRENT_TRANSACTIONS`, if the coordinator must add the partition first or the previous transaction has
 /// no marker yet, and `INVALID_REQUEST` without [`Acks::All`]. After an error nothing was appended.
 pub fn append_batch(
@@ -95,8 +116,22 @@ pub fn append_batch(
     incoming: BatchToAppend<'_>,
     now: Moment,
 ) -> Result<Write, ApiError> {
-    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, span } = incoming;
-    let settings = &role.settings;
+    let BatchToAppend { acks, rules, expected, span, .. } = incoming;
+    let batch = admit(partition, role, incoming, now.wall)?;
+    let mut terms = Terms { acks, rules, end: expected, span };
+    loop {
+        let appended = append_valid(partition, role, &batch, terms, now);
+        match terms.end.zip(appended.as_ref().err().and_then(ApiError::end_offset)) {
+            Some((from, end)) if from < end && partition.log().has_no_records(from, end) => {
+                terms.end = Some(end)
+            }
+            _ => return appended,
+        }
+    }
+}
+
+/// Checks that the partition can take a batch at the moment.
+fn check_writable(partition: &Partition, role: &Role, acks: Acks) -> Result<(), ApiError> {
     if acks == Acks::All {
         check_isr(partition, role)?;
     }
@@ -108,6 +143,19 @@ pub fn append_batch(
         );
         return Err(ApiError::new(ErrorCode::LeaderNotAvailable, message));
     }
+    Ok(())
+}
+
+/// The first half of [`append_batch`]: checks the batch against its topic, and converts it to the topic's codec.
+pub fn admit(
+    partition: &Partition,
+    role: &Role,
+    incoming: BatchToAppend<'_>,
+    now: Timestamp,
+) -> Result<ValidBatch, ApiError> {
+    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, .. } = incoming;
+    let settings = &role.settings;
+    check_writable(partition, role, acks)?;
     let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     let header = *batch.header();
@@ -120,15 +168,28 @@ pub fn append_batch(
         )?;
     }
     if settings.timestamp_type == TimestampType::CreateTime {
-        check_timestamps(&batch, settings, max_inflated_bytes, now.wall, field)?;
+        check_timestamps(&batch, settings, max_inflated_bytes, now, field)?;
     }
     if let Some(codec) = settings.compression
         && header.attributes.compression().is_ok_and(|sent| sent != codec)
     {
         batch = batch.recompressed(codec, &limits).map_err(|error| errors::of_batch(&error, field))?;
     }
+    Ok(batch)
+}
+
+/// The second half of [`append_batch`]: appends a batch without the checks of its topic.
+pub fn append_valid(
+    partition: &Arc<Partition>,
+    role: &Role,
+    batch: &ValidBatch,
+    terms: Terms<'_>,
+    now: Moment,
+) -> Result<Write, ApiError> {
+    let Terms { acks, rules, end, span } = terms;
+    check_writable(partition, role, acks)?;
     let log = partition.log();
-    let appended = log.append_with(&batch, rules, role.leader_epoch, now).map_err(|error| {
+    let appended = log.append_with(batch, rules, end, role.leader_epoch, now).map_err(|error| {
         if let AppendError::Producer(SequenceError::DuplicateSequence { newest_offset, .. }) = &error
             && let Err(error) = check_acknowledged(partition, role, *newest_offset, acks)
         {
@@ -142,7 +203,9 @@ pub fn append_batch(
     }
     partition.appended();
     if !appended.duplicate {
-        partition.traffic().appended(header.record_count.unsigned_abs().into(), batch.header().size());
+        partition
+            .traffic()
+            .appended(batch.header().record_count.unsigned_abs().into(), batch.header().size());
     }
     Ok(Write::new(partition, role, &appended))
 }
@@ -290,8 +353,12 @@ impl Write {
     pub fn newest_if_alone(partition: &Arc<Partition>) -> Option<Write> {
         let (role, log) = (partition.leading()?, partition.log());
         let end = log.log_end_offset();
-        (role.isr.len() == 1 && log.high_watermark() < end)
-            .then(|| Write::earlier(partition, &role, Offset(end.get() - 1)))
+        (role.isr.len() == 1 && log.high_watermark() < end).then(|| Write::newest(partition, &role))
+    }
+
+    /// All present records of a partition as a write.
+    pub fn newest(partition: &Arc<Partition>, role: &Role) -> Write {
+        Write::earlier(partition, role, Offset(partition.log().log_end_offset().get() - 1))
     }
 
     /// A write that ends at an offset which the log has already.

@@ -16,6 +16,9 @@ pub fn of_batch(error: &BatchError, field: &str) -> ApiError {
 pub fn of_append(error: &AppendError) -> ApiError {
     match error {
         AppendError::Storage(error) => of_storage(error),
+        AppendError::EndsElsewhere { end } => {
+            ApiError::new(error.code(), error.to_string()).with_detail(Detail::End { offset: *end })
+        }
         _ => ApiError::new(error.code(), error.to_string()),
     }
 }

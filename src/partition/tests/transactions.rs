@@ -73,6 +73,7 @@ impl Leader {
             transactional: true,
         });
         let batch = BatchToAppend {
+            expected: None,
             bytes,
             field: "batch",
             acks,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use thalweg_client::controllers::{ClusterClock, MetadataStore};
 use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Token, User, token_id};
 use thalweg_core::metadata::features::OWNERS_LEVEL;
+use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::{ErrorCode, MetadataVersion, Timestamp};
 use thalweg_oidc::{Providers, TokenError};
 use thalweg_proto::ApiError;
@@ -132,6 +133,11 @@ impl AccessControl {
     /// Whether the principal may do everything.
     pub fn is_super_user(&self, principal: &Principal) -> bool {
         self.super_users.contains(principal)
+    }
+
+    /// Whether the topic of delayed records exists. Before version 0.10, a user could take its name.
+    pub(super) fn has_delayed_topic(&self) -> bool {
+        self.metadata.image().topic(DELAYED_TOPIC).is_some_and(|topic| topic.internal)
     }
 
     /// Whether the principal is a super user, or becomes one as soon as an administrator's token is set.

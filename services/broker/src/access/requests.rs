@@ -223,6 +223,12 @@ by_name! {
     };
     RetryDeadRecordsRequest, true, |self, access| worker(access, &self.group_id, Some(&self.topic).filter(|name| !name.is_empty()));
 
+    DescribeDelaysRequest, false, |self, access| topics(access, Describe, Some(&self.topic).filter(|name| !name.is_empty()));
+    ListDelayedRecordsRequest, false, |self, access| access.check(Read, Resource::topic(&self.topic));
+    CancelDelayedRecordsRequest, self.all || self.undeliverable, |self, access| {
+        access.check(if self.all || self.undeliverable { Delete } else { Write }, Resource::topic(&self.topic))
+    };
+
     // The registry checks the other rights: they depend on its versions and references.
     RegisterSchemaRequest, true, |self, access| self.id.map_or(Ok(()), |_| access.check(Alter, Resource::CLUSTER));
     FindSchemaRequest, false, |self, _access| Ok(());

@@ -17,6 +17,7 @@ use thalweg_core::access::{
     ResourceType, TokenId,
 };
 use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
+use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{ErrorCode, MetadataVersion, ProducerId};
 use thalweg_proto::error::grpc_code;
@@ -474,6 +475,13 @@ impl Limited {
             let message = format!("{who} has no right to {operation} on {resource}");
             Some(ApiError::new(ErrorCode::PermissionDenied, message))
         };
+        // It has the records of all topics, whatever the rules say about those.
+        if operation == Operation::Read
+            && resource == Resource::topic(DELAYED_TOPIC)
+            && self.control.has_delayed_topic()
+        {
+            return denied(&"a caller who is no super user");
+        }
         match &self.credential {
             None => denied(&"a caller without a credential"),
             Some(shown) => match image.decide_with(&shown.principal, &shown.roles, operation, resource) {

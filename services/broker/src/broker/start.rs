@@ -353,6 +353,7 @@ fn spawn_tasks(
         "open-transactions",
         crate::transaction::outcomes::watch(Arc::clone(&parts.transactions)),
     );
+    supervisor.spawn_critical("delays", crate::delay::watch(Arc::clone(&parts.writes.delays)));
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
     supervisor.spawn_critical("certificates", warnings::watch_certificates(Arc::clone(&parts.local)));
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(&parts.local)));

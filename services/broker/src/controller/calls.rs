@@ -157,6 +157,19 @@ impl ControllerLink {
         Ok(MetadataVersion(answer.metadata_version))
     }
 
+    /// The same for the topic of delayed records.
+    pub async fn create_delayed_topic(&self, within: Duration) -> Result<MetadataVersion, ApiError> {
+        let answer = self
+            .controllers()
+            .call(Repeat::Safe, within, |target| {
+                let mut client = Controllers::client(&target.channel);
+                let request = timed(internal::CreateDelayedTopicRequest {}, within);
+                async move { Ok(client.create_delayed_topic(request).await?.into_inner()) }
+            })
+            .await?;
+        Ok(MetadataVersion(answer.metadata_version))
+    }
+
     /// Changes access rules, roles and tokens. Returns a version of the metadata that holds the changes.
     pub async fn change_access(
         &self,

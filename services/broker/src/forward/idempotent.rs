@@ -15,7 +15,7 @@ pub fn is_idempotent(request: &v1::ProduceRequest) -> bool {
         Some(Payload::RecordBatch(batch)) => {
             BatchHeader::parse(batch).is_ok_and(|header| header.producer_id.is_some())
         }
-        _ => request.producer.is_some(),
+        _ => request.producer.is_some() || !request.write_id.is_empty(),
     }
 }
 

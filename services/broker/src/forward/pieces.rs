@@ -4,7 +4,7 @@ use super::produce::send;
 use crate::forward::Forwarder;
 use crate::produce::records::{self, Target};
 use crate::produce::request::{ProduceOptions, has_no_answer};
-use crate::produce::topic_settings;
+use crate::produce::{delayed, topic_settings};
 use std::ops::Range;
 use thalweg_core::batch::HEADER_LEN;
 use thalweg_core::{ErrorCode, PartitionId, Retriable};
@@ -25,7 +25,8 @@ pub fn oversized<'a>(
     request: &'a v1::ProduceRequest,
 ) -> Option<(&'a [v1::Record], TopicSettings)> {
     let Some(Payload::Records(v1::RecordSet { records })) = &request.payload else { return None };
-    if records.len() < 2 {
+    // A conditional write is appended whole or not at all.
+    if records.len() < 2 || request.expected_offset.is_some() {
         return None;
     }
     let settings = topic_settings(&forwarder.engine.metadata, &request.topic)?;
@@ -39,6 +40,9 @@ pub async fn produce_to_one(
     request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
+    if request.delay.is_some() {
+        return Box::pin(delayed::write(&forwarder.writes, request, until)).await;
+    }
     let Some((records, settings)) = oversized(forwarder, &request) else {
         return send(forwarder, request, until).await;
     };

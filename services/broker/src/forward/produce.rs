@@ -25,7 +25,7 @@ pub async fn produce(
     request: v1::ProduceRequest,
     deadline: Option<Instant>,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    if request.routing() == v1::Routing::LeaderOnly {
+    if request.routing() == v1::Routing::LeaderOnly && request.delay.is_none() {
         return unary::produce(&forwarder.writes, request, Writer::Client(Access::Unlimited), deadline).await;
     }
     // If this broker loses the leadership before the acks, it repeats an idempotent write at the next leader.
@@ -49,13 +49,19 @@ pub async fn produce(
     let partition = request.partition.unwrap_or(-1);
     let until = Instant::now() + ProduceOptions::of(&request)?.timeout;
     let until = deadline.map_or(until, |deadline| until.min(deadline));
-    let validated = match !is_local && has_plain_records(&request) {
+    if let (None, Some(v1::produce_request::Payload::Records(set))) = (request.partition, &request.payload) {
+        crate::produce::records::check(&set.records)?;
+    }
+    let validated = match !is_local && needs_early_validation(&request) {
         true => forwarder.writes.schemas.validate(&Access::Unlimited, &request).await,
         false => Ok(()),
     };
     let answer = match (validated, request.partition) {
         (Err(error), _) => Err(error),
         (Ok(()), Some(_)) => produce_to_one(forwarder, request, until).await,
+        (Ok(()), None) if !matches!(request.payload, Some(v1::produce_request::Payload::Records(_))) => {
+            produce_to_one(forwarder, request, until).await
+        }
         (Ok(()), None) => produce_to_many(forwarder, request, until).await,
     };
     match answer {
@@ -68,15 +74,16 @@ pub async fn produce(
                 log_append_time_ms: -1,
                 ..Default::default()
             };
-            Ok(v1::ProduceResponse { results: vec![empty_result], positions: Vec::new() })
+            Ok(v1::ProduceResponse { results: vec![empty_result], ..Default::default() })
         }
         answer => answer,
     }
 }
 
-/// Whether a request may become several. It is validated before that too, so that an invalid record refuses all of it.
-pub fn has_plain_records(request: &v1::ProduceRequest) -> bool {
-    matches!(request.payload, Some(v1::produce_request::Payload::Records(_)))
+/// Whether this broker validates a request that it does not append. Plain records may become several requests, and an
+/// invalid one must refuse all. Delayed records do not go to their leader.
+pub fn needs_early_validation(request: &v1::ProduceRequest) -> bool {
+    request.delay.is_some() || matches!(request.payload, Some(v1::produce_request::Payload::Records(_)))
 }
 
 /// Whether this broker handles the request itself, because it leads the partitions and the records fit one
@@ -84,10 +91,10 @@ pub fn has_plain_records(request: &v1::ProduceRequest) -> bool {
 pub fn is_local(forwarder: &Forwarder, request: &v1::ProduceRequest) -> bool {
     use v1::produce_request::Payload;
     let any = v1::Routing::try_from(request.routing).is_ok_and(|routing| routing != v1::Routing::LeaderOnly);
-    if !any || ProduceOptions::of(request).is_err() {
+    if ProduceOptions::of(request).is_err() || (!any && request.delay.is_none()) {
         return true;
     }
-    if oversized(forwarder, request).is_some() {
+    if request.delay.is_some() || oversized(forwarder, request).is_some() {
         return false;
     }
     match (&request.payload, request.partition) {
@@ -111,6 +118,9 @@ pub async fn send(
     mut request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
+    if request.expected_offset.is_some() {
+        crate::delay::check_level(&forwarder.engine)?;
+    }
     let partition = request.partition.unwrap_or(-1);
     request.routing = v1::Routing::LeaderOnly as i32;
     let encoded = idempotent::encode(forwarder, &mut request)?;
@@ -175,8 +185,9 @@ pub async fn send(
             }
         };
         if !may_retry || !retry.wait(&forwarder.engine).await {
-            // Only this error tells what has become of an earlier attempt.
-            let mut error = earlier.filter(|_| error.code != ErrorCode::DuplicateSequence).unwrap_or(error);
+            // Only these errors tell what has become of an earlier attempt.
+            let is_certain = matches!(error.code, ErrorCode::DuplicateSequence | ErrorCode::OffsetConflict);
+            let mut error = earlier.filter(|_| !is_certain).unwrap_or(error);
             if encoded.is_some() && error.field.as_deref() == Some("record_batch") {
                 error = error.with_field("records");
             }

@@ -11,7 +11,7 @@
 
 use super::local_stream::{LocalStream, Outbound, next_answer, wait_for_room};
 use super::pieces::produce_to_one;
-use super::produce::{has_plain_records, is_local};
+use super::produce::{is_local, needs_early_validation};
 use super::split_request::{Parts, merge, split};
 use crate::access::Access;
 use crate::byte_budget::Charge;
@@ -124,7 +124,7 @@ impl Forwarding {
     ) -> Self {
         let own = Arc::clone(&forwarder);
         let may_be_split =
-            move |request: &v1::ProduceRequest| has_plain_records(request) && !is_local(&own, request);
+            move |request: &v1::ProduceRequest| needs_early_validation(request) && !is_local(&own, request);
         let inbound = forwarder.writes.schemas.validate_stream(access.clone(), inbound, may_be_split);
         Forwarding {
             access,

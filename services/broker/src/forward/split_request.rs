@@ -66,7 +66,9 @@ pub fn merge(
         answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|a| !a.positions.is_empty()));
     let mut results = Vec::with_capacity(answers.len());
     let mut positions = Vec::with_capacity(answers.len());
-    for (partition, answer) in answers {
+    let mut ids = Vec::with_capacity(answers.len());
+    for (partition, mut answer) in answers {
+        ids.push(answer.as_mut().map(|answer| std::mem::take(&mut answer.delay_ids)).unwrap_or_default());
         match answer {
             Ok(answer) => {
                 results.extend(answer.results);
@@ -91,7 +93,12 @@ pub fn merge(
         positions.get(*at as usize).copied().unwrap_or(no_position)
     };
     let positions = if has_positions { places.iter().map(position).collect() } else { Vec::new() };
-    Ok(v1::ProduceResponse { results, positions })
+    let has_ids = ids.iter().any(|ids| !ids.is_empty());
+    let id = |(part, at): &(u32, u32)| {
+        ids[*part as usize].get_mut(*at as usize).map(std::mem::take).unwrap_or_default()
+    };
+    let delay_ids = if has_ids { places.iter().map(id).collect() } else { Vec::new() };
+    Ok(v1::ProduceResponse { results, positions, delay_ids })
 }
 
 #[cfg(test)]
@@ -113,7 +120,7 @@ mod tests {
     fn answer(partition: i32, base: i64, count: i64) -> Result<v1::ProduceResponse, ApiError> {
         let results = vec![v1::ProduceResult { partition, base_offset: base, ..Default::default() }];
         let positions = (base..base + count).map(|offset| v1::RecordPosition { partition, offset }).collect();
-        Ok(v1::ProduceResponse { results, positions })
+        Ok(v1::ProduceResponse { results, positions, delay_ids: Vec::new() })
     }
 
     #[test]

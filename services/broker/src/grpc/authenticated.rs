@@ -114,7 +114,7 @@ fn shown<'a>(headers: &'a HeaderMap, extensions: &'a Extensions) -> Shown<'a> {
 fn method_of(path: &str) -> Method {
     match path.rsplit('/').next() {
         Some("Produce") => Method::Write,
-        Some("Fetch" | "Search" | "Receive") => Method::Read,
+        Some("Fetch" | "Search" | "Receive" | "ListDelayedRecords") => Method::Read,
         Some("Poll") => Method::Poll,
         Some("Heartbeat" | "Settle") => Method::Heartbeat,
         Some("ProduceStream") => Method::Upload,

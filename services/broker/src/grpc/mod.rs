@@ -2,6 +2,7 @@
 //! internal port also has the services for followers and coordinators.
 
 mod authenticated;
+mod delay_shard;
 mod fetch_stream;
 mod group_log;
 mod half_received;

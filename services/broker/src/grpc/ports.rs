@@ -1,6 +1,7 @@
 //! Builds the servers of the public and the internal port from the services.
 
 use super::authenticated::Authenticated;
+use super::delay_shard::DelayShard;
 use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
 use super::too_large::TooLarge;
@@ -15,15 +16,18 @@ use crate::operations::Operations;
 use crate::parts::Parts;
 use std::sync::Arc;
 use thalweg_core::ClusterId;
+use thalweg_core::delay::MAX_RECORD_BYTES;
 use thalweg_http::{Front, Settings};
+use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardServiceServer;
 use thalweg_proto::internal::v1::queue_log_service_server::QueueLogServiceServer;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
     cluster_service_server::ClusterServiceServer, consumer_service_server::ConsumerServiceServer,
-    group_service_server::GroupServiceServer, login_service_server::LoginServiceServer,
-    producer_service_server::ProducerServiceServer, queue_service_server::QueueServiceServer,
-    schema_service_server::SchemaServiceServer, transaction_service_server::TransactionServiceServer,
+    delay_service_server::DelayServiceServer, group_service_server::GroupServiceServer,
+    login_service_server::LoginServiceServer, producer_service_server::ProducerServiceServer,
+    queue_service_server::QueueServiceServer, schema_service_server::SchemaServiceServer,
+    transaction_service_server::TransactionServiceServer,
 };
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
@@ -54,6 +58,7 @@ pub fn public(
     let clusters = ClusterServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let accesses = AccessServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let schemas = SchemaServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
+    let delays = DelayServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
     // A caller that logs in has no credential yet.
     let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
@@ -62,6 +67,7 @@ pub fn public(
         .service(limits.around(clusters))
         .service(limits.around(accesses))
         .service(limits.around(schemas))
+        .service(limits.around(delays))
         .service(logins.around(login))
         .build()
 }
@@ -127,7 +133,16 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
         queues: Arc::clone(&parts.queues),
         forwarder: Arc::clone(&parts.groups.forwarder),
     });
+    let shards = DelayShard {
+        delays: Arc::clone(&parts.writes.delays),
+        in_flight: Arc::clone(&parts.writes.in_flight),
+    };
+    // Plain records can grow when they are encoded.
+    let max_batch_bytes =
+        parts.config.limits.max_request_bytes.saturating_add(max_message_bytes).max(2 * MAX_RECORD_BYTES);
+    let shards = DelayShardServiceServer::new(shards).max_decoding_message_size(max_batch_bytes);
     let builder = builder
+        .service(Limits { max_message_bytes: max_batch_bytes, ..limits }.around(shards))
         .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
         .service(replication::service(&parts.local))
         .service(group_log::service(&parts.writes, &budget))

@@ -171,7 +171,8 @@ mod tests {
     #[test]
     fn encoding_matches_the_generated_encoder() {
         let news = internal::PartitionNews { slot: 7, high_watermark: 1 << 40, ..Default::default() };
-        let reason = internal::partition_end::Reason::Error(v1::Error { code: 15, ..Default::default() });
+        let reason =
+            internal::partition_end::Reason::Error(v1::Error { code: 15, ..Default::default() }.into());
         let end = Some(internal::PartitionEnd { reason: Some(reason) });
         let ended = internal::PartitionNews { end, ..news.clone() };
         let check = |news: &internal::PartitionNews, batches: Vec<Bytes>| {

@@ -12,6 +12,7 @@ use thalweg_proto::v1::access_service_server::AccessService;
 use thalweg_proto::v1::admin_service_server::AdminService;
 use thalweg_proto::v1::cluster_service_server::ClusterService;
 use thalweg_proto::v1::consumer_service_server::ConsumerService;
+use thalweg_proto::v1::delay_service_server::DelayService;
 use thalweg_proto::v1::group_service_server::GroupService;
 use thalweg_proto::v1::login_service_server::LoginService;
 use thalweg_proto::v1::producer_service_server::ProducerService;
@@ -116,6 +117,14 @@ service!(impl SchemaService {
         configure_subject(v1::ConfigureSubjectRequest) -> v1::ConfigureSubjectResponse;
         decode_records(v1::DecodeRecordsRequest) -> v1::DecodeRecordsResponse;
         encode_values(v1::EncodeValuesRequest) -> v1::EncodeValuesResponse;
+    }
+});
+
+service!(impl DelayService {
+    unary {
+        describe_delays(v1::DescribeDelaysRequest) -> v1::DescribeDelaysResponse;
+        list_delayed_records(v1::ListDelayedRecordsRequest) -> v1::ListDelayedRecordsResponse;
+        cancel_delayed_records(v1::CancelDelayedRecordsRequest) -> v1::CancelDelayedRecordsResponse;
     }
 });
 

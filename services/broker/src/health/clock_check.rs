@@ -20,12 +20,16 @@ pub async fn watch_clock(
         }
         match clock.difference().filter(ClockDifference::is_wrong) {
             Some(difference) => problems.set(ProblemKind::WrongClock, "", message(difference), REMEDY),
+            None if clock.has_jumped() => problems.set(ProblemKind::WrongClock, "", JUMPED, JUMPED_REMEDY),
             None => problems.clear(ProblemKind::WrongClock, ""),
         }
     }
 }
 
 const REMEDY: &str = "set the machine's clock and synchronise it with NTP; if every broker reports this, the leading controller's clock is wrong";
+const JUMPED: &str = "its clock and the leading controller's have jumped; delayed records go by the earlier time for 1/500 of the jump";
+const JUMPED_REMEDY: &str =
+    "set the clocks back if they are wrong; if they are right, wait or restart the broker";
 
 fn message(difference: ClockDifference) -> String {
     let (far, way) =

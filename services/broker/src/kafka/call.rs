@@ -131,13 +131,16 @@ impl thalweg_kafka::Operations for Call {
         Box::pin(self.operations.validate(&self.caller, batch))
     }
 
-    fn append(
-        &self,
-        batch: BatchToWrite<'_>,
+    fn append<'a>(
+        &'a self,
+        batches: Vec<BatchToWrite<'a>>,
         replicated_within: Option<Duration>,
-    ) -> Result<Appended, ApiError> {
+    ) -> BoxFuture<'a, Vec<Result<Appended, ApiError>>> {
         let acks = if replicated_within.is_some() { Acks::All } else { Acks::Leader };
-        Ok(self.appended(self.operations.append(&self.caller, batch, acks)?, replicated_within))
+        // Only batches with delayed records wait here.
+        Box::pin(futures_util::future::join_all(batches.into_iter().map(move |batch| async move {
+            Ok(self.appended(self.operations.append(&self.caller, batch, acks).await?, replicated_within))
+        })))
     }
 
     fn fetch_stored(&self, mut request: StoredFetch) -> BoxFuture<'_, Option<StoredAnswer<ApiError>>> {

@@ -1,8 +1,10 @@
 //! Waits for the acknowledgement of a write, for records and for the markers of transactions.
 
 use thalweg_core::ErrorCode;
-use thalweg_partition::append::{Acks, Write};
+use thalweg_partition::append::{Acks, Progress, Write};
+use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
+use tokio::time::Instant;
 
 /// Waits until the write has reached what `acks` ask for, or never will.
 pub async fn wait_for_acks(write: &Write, acks: Acks) {
@@ -14,6 +16,20 @@ pub async fn wait_for_acks(write: &Write, acks: Acks) {
         }
         waiter.marked().await;
         waiter.take_ready(&mut Vec::new());
+    }
+}
+
+/// Waits until all in-sync replicas have a write.
+pub async fn acknowledged(engine: &Engine, write: &Write, until: Instant) -> Result<(), ApiError> {
+    let unsettled = tokio::select! {
+        () = wait_for_acks(write, Acks::All) => timed_out,
+        () = tokio::time::sleep_until(until) => timed_out,
+        () = engine.answers_due() => errors::shutting_down,
+    };
+    match write.progress(Acks::All) {
+        Progress::Done => Ok(()),
+        Progress::Waiting => Err(unsettled()),
+        Progress::Failed(error) => Err(error),
     }
 }
 

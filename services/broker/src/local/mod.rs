@@ -12,7 +12,8 @@ use arc_swap::ArcSwap;
 use session_memory::SessionMemory;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_core::{ErrorCode, LeaderEpoch, MetadataVersion};
+use thalweg_partition::replicas::Partition;
 use thalweg_partition::tier::TierContext;
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
@@ -81,6 +82,20 @@ impl Local {
                 false
             }
         }
+    }
+
+    /// Whether the controllers confirm that this broker still leads the partition in this epoch. No other broker has
+    /// then led it since the epoch began. Takes at most two seconds.
+    pub async fn still_leads(&self, partition: &Partition, epoch: LeaderEpoch) -> bool {
+        let at = partition.topic_partition();
+        let leads = || {
+            let image = self.engine.metadata.image();
+            let state = image.topic(at.topic.as_str()).and_then(|topic| topic.partition(at.partition));
+            state.is_some_and(|state| state.leader == self.config.node_id && state.leader_epoch == epoch)
+        };
+        self.wait_for_current_metadata().await
+            && leads()
+            && partition.leading().is_some_and(|role| role.leader_epoch == epoch)
     }
 
     /// Waits until the partitions on this broker have applied a version of the metadata, so that a caller

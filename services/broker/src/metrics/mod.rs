@@ -1,6 +1,7 @@
 //! The metrics of a broker. They are read from its partitions at each scrape.
 
 mod compaction;
+mod delays;
 mod store;
 mod transactions;
 
@@ -162,7 +163,7 @@ static DENIED: Family = Family::counter(
 );
 
 /// The metrics of a broker.
-pub static FAMILIES: [&Family; 51] = [
+pub static FAMILIES: [&Family; 57] = [
     &RECORDS_IN,
     &BYTES_IN,
     &RECORDS_OUT,
@@ -184,6 +185,12 @@ pub static FAMILIES: [&Family; 51] = [
     &transactions::MARKERS,
     &transactions::UNDECIDED,
     &transactions::IDLE,
+    &delays::RECORDS,
+    &delays::BYTES,
+    &delays::UNDELIVERABLE,
+    &delays::LATENESS,
+    &delays::DELIVERED,
+    &delays::CANCELLED,
     &REPLICATED_IN,
     &REPLICATED_OUT,
     &CROSS_RACK,
@@ -353,6 +360,7 @@ impl Source for BrokerSource {
         samples.count(&UNSYNCED, &[], parts.engine.replicas.logs().unsynced().bytes());
         transactions::report_markers(&parts.transactions, samples);
         parts.engine.replicas.store().iter().for_each(|store| store::report(store, samples));
+        delays::report(&parts.writes.delays, samples);
         budgets(&parts, samples);
         samples.count(&REFUSED_CREDENTIALS, &[], parts.access.audit().refused_credentials());
         samples.count(&DENIED, &[], parts.access.audit().denials());

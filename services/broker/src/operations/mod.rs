@@ -23,6 +23,7 @@ mod users;
 
 use crate::access::{AccessControl, AnyRequest, Caller, CheckedRequest, FilteredAnswer, Passwords};
 use crate::byte_budget::Charge;
+use crate::delay::Delays;
 use crate::forward::Forwarder;
 use crate::group::{Groups, classic, options};
 use crate::local::Local;
@@ -48,6 +49,7 @@ pub struct Operations {
     forwarder: Arc<Forwarder>,
     admin: admin::Admin,
     cluster: cluster::Cluster,
+    delays: Arc<Delays>,
     groups: Arc<Groups>,
     queues: Arc<Queues>,
     records: records::Records,
@@ -96,6 +98,7 @@ impl Operations {
             admin: admin::Admin { local: Arc::clone(local), forwarder: Arc::clone(forwarder) },
             cluster: cluster::Cluster(Arc::clone(forwarder)),
             records: records::Records(Arc::clone(forwarder)),
+            delays: Arc::clone(&writes.delays),
             schemas: Arc::clone(&writes.schemas),
             searches: Searches::new(Arc::clone(forwarder)),
             transactions: transactions::TransactionCalls {

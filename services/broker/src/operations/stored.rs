@@ -39,7 +39,7 @@ impl Operations {
     }
 
     /// Appends a batch outside of transactions. Keep the charge until the write is acknowledged.
-    pub fn append(
+    pub async fn append(
         &self,
         caller: &Caller,
         batch: BatchToWrite<'_>,
@@ -47,7 +47,7 @@ impl Operations {
     ) -> Result<(Write, Charge), ApiError> {
         let writes = &self.writes;
         let charge = writes.in_flight.charge(batch.bytes.len());
-        Ok((batch::append(writes, &caller.access, batch, acks)?, charge))
+        Ok((batch::append(writes, &caller.access, batch, acks).await?, charge))
     }
 
     /// The records for which a topic has refused a batch, each with its index and its error.

@@ -7,6 +7,7 @@ use super::transactions::TransactionCalls;
 use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
+use crate::delay::calls as delay;
 use crate::group::{in_transaction, list, member, poll, reset};
 use crate::queue::calls as queue;
 use crate::schemas::Schemas;
@@ -111,6 +112,10 @@ operations! {
     describe_queue(DescribeQueueRequest) -> DescribeQueueResponse, queues: queue::describe;
     list_dead_records(ListDeadRecordsRequest) -> ListDeadRecordsResponse, queues: queue::list_dead;
     retry_dead_records(RetryDeadRecordsRequest) -> RetryDeadRecordsResponse, queues: queue::retry_dead;
+
+    describe_delays(DescribeDelaysRequest) -> DescribeDelaysResponse, delays: delay::describe;
+    list_delayed_records(ListDelayedRecordsRequest) -> ListDelayedRecordsResponse, delays: delay::list;
+    cancel_delayed_records(CancelDelayedRecordsRequest) -> CancelDelayedRecordsResponse, delays: delay::cancel;
 
     register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse, schemas: Schemas::register;
     find_schema(FindSchemaRequest) -> FindSchemaResponse, schemas: Schemas::find;

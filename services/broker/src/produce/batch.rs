@@ -2,7 +2,7 @@
 
 use super::fence::{Writer, refuse_internal};
 use super::request::Acks;
-use super::{Appender, Writes};
+use super::{Appender, Writes, delayed};
 use crate::access::Access;
 use thalweg_core::ProducerId;
 use thalweg_core::batch::BatchHeader;
@@ -11,7 +11,7 @@ use thalweg_partition::append::{SequenceRules, Write};
 use thalweg_proto::ApiError;
 
 /// Checks the caller's rights and the batch, and appends it to a partition that this broker leads.
-pub fn append(
+pub async fn append(
     writes: &Writes,
     access: &Access,
     batch: BatchToWrite<'_>,
@@ -29,7 +29,12 @@ pub fn append(
         ));
     }
     let partition = writes.engine.led_here_of(topic, topic_id, partition)?;
+    let rules = SequenceRules::Kafka { may_start_anywhere };
+    if delayed::allows_headers(writes, topic) {
+        // Boxed, so that the writes to other topics do not carry its state.
+        return Box::pin(delayed::append_with_headers(writes, &partition, bytes, (acks, rules), "")).await;
+    }
     let mut appender = Appender::new(Writer::Client(access.clone()));
-    appender.rules = SequenceRules::Kafka { may_start_anywhere };
+    appender.rules = rules;
     appender.write(writes, &partition, bytes, acks, writes.engine.clock.now(), "records")
 }

@@ -2,6 +2,8 @@
 
 mod ack_flush;
 pub mod batch;
+mod conflict;
+pub mod delayed;
 pub mod fence;
 pub mod group_log;
 mod join_queue;
@@ -18,6 +20,7 @@ pub use parts::Writes;
 
 use crate::transaction::join::Transaction;
 use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
+use conflict::Conflict;
 use fence::Writer;
 use opentelemetry::trace::SpanContext;
 use rand::Rng;
@@ -67,6 +70,10 @@ pub struct Appender {
     rules: SequenceRules,
     // The trace context of that request.
     caller: Option<SpanContext>,
+    // The offset that it expects.
+    expected: Option<Offset>,
+    // Set if it was refused for that.
+    conflict: Option<Conflict>,
 }
 
 /// The topic of a request. An empty `id` stands for any topic with this name.
@@ -79,7 +86,15 @@ struct RequestedTopic<'a> {
 impl Appender {
     /// Creates an appender for the requests of that writer.
     pub fn new(writer: Writer) -> Appender {
-        Appender { writer, last: None, joined: false, rules: SequenceRules::FromZero, caller: None }
+        Appender {
+            writer,
+            last: None,
+            joined: false,
+            rules: SequenceRules::FromZero,
+            caller: None,
+            expected: None,
+            conflict: None,
+        }
     }
 
     /// The transaction that the coordinator must add the partition to before the request is appended. `None`
@@ -94,13 +109,15 @@ impl Appender {
         let topic = RequestedTopic { name: &request.topic, id: &request.topic_id };
         let partition = self.partition(writes, topic, request.partition?).ok()?;
         let Transaction { producer_id, producer_epoch, .. } = transaction;
-        (must_join(&partition, producer_id, producer_epoch) || is_unconfirmed(writes, &transaction))
-            .then_some(transaction)
+        (must_join(&partition, producer_id, producer_epoch)
+            || writes.transactions.is_unconfirmed(&transaction))
+        .then_some(transaction)
     }
 
     /// Checks and appends a request. A request for one partition succeeds or fails as a whole. A request for
     /// several partitions has a result for each. `joined` says whether the partition has joined the
     /// transaction of the request. `caller` is the trace context of the request, if the request is traced.
+    /// The client must not get `OFFSET_CONFLICT` before the appender's `conflict` is confirmed.
     pub fn append(
         &mut self,
         writes: &Writes,
@@ -109,11 +126,19 @@ impl Appender {
         caller: Option<SpanContext>,
         now: Timestamp,
     ) -> Result<AppendedRequest, ApiError> {
-        (self.joined, self.caller) = (joined, caller);
+        (self.joined, self.caller, self.expected) = (joined, caller, request.expected_offset.map(Offset));
         self.writer.check(&writes.engine.metadata, &writes.leases, &request)?;
         let terms = ProduceOptions::of(&request)?;
+        if request.delay.is_some() {
+            return Err(ApiError::invalid("delay", "only clients can delay records"));
+        }
+        if self.expected.is_some() {
+            crate::delay::check_level(&writes.engine)?;
+        }
         let is_checked = !joined && writes.access.is_on();
-        if is_checked && transactional::transaction_of(&request).is_some_and(|of| is_unconfirmed(writes, &of))
+        if is_checked
+            && transactional::transaction_of(&request)
+                .is_some_and(|of| writes.transactions.is_unconfirmed(&of))
         {
             // The leadership has arrived since `must_join`, or is elsewhere.
             self.partition(
@@ -183,7 +208,7 @@ impl Appender {
     }
 
     fn write(
-        &self,
+        &mut self,
         writes: &Writes,
         partition: &Arc<Partition>,
         bytes: bytes::Bytes,
@@ -201,24 +226,19 @@ impl Appender {
         let caller = self.caller.as_ref();
         let span = caller.and_then(|caller| AppendSpan::begin(tracing, caller, partition, &role));
         let span = span.as_ref();
-        let (joined, rules) = (self.joined, self.rules);
-        let incoming = BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, span };
+        let (joined, rules, expected) = (self.joined, self.rules, self.expected);
+        let incoming =
+            BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, expected, span };
         let now = Moment { wall: now, steady: writes.engine.clock.steady() };
         writes.engine.bulk_reads.wrote(partition.topic_partition().topic.as_str());
         append_batch(partition, &role, incoming, now).map_err(|error| {
             if let Some(span) = span {
                 span.refused(&error);
             }
-            match error.code {
-                // The leadership moved while the batch was checked, and nothing was appended. The error with
-                // the new leader's address tells the client that. Without the address, it would mean that the
-                // leader changed after the append and before the acks.
-                ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch => {
-                    let tp = partition.topic_partition();
-                    writes.engine.not_led_here(tp.topic.as_str(), tp.partition.get())
-                }
-                _ => error,
-            }
+            self.conflict = expected
+                .zip(error.end_offset())
+                .map(|(expected, end)| Conflict::new(partition, &role, expected, end));
+            with_leader(&writes.engine, partition, error)
         })
     }
 
@@ -249,9 +269,18 @@ impl Appender {
     }
 }
 
-/// Whether the coordinator must confirm that the producer id is that of the transactional id.
-fn is_unconfirmed(writes: &Writes, transaction: &Transaction) -> bool {
-    writes.access.is_on() && !writes.transactions.producers.is_confirmed(transaction)
+/// The error of an append for the client.
+fn with_leader(engine: &Engine, partition: &Partition, error: ApiError) -> ApiError {
+    match error.code {
+        // The leadership moved while the batch was checked, and nothing was appended. The error with
+        // the new leader's address tells the client that. Without the address, it would mean that the
+        // leader changed after the append and before the acks.
+        ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch => {
+            let tp = partition.topic_partition();
+            engine.not_led_here(tp.topic.as_str(), tp.partition.get())
+        }
+        _ => error,
+    }
 }
 
 /// Where records go that name no partition. Those without a key go to a random partition that has a leader, if any has.
@@ -274,18 +303,16 @@ pub fn target(engine: &Engine, topic: &str) -> Result<Target, ApiError> {
 fn payload_bytes(request: &v1::ProduceRequest) -> usize {
     match &request.payload {
         Some(v1::produce_request::Payload::RecordBatch(bytes)) => bytes.len(),
-        Some(v1::produce_request::Payload::Records(set)) => set
-            .records
-            .iter()
-            .map(|record| {
-                let headers = record.headers.iter();
-                record.key.as_ref().map_or(0, bytes::Bytes::len)
-                    + record.value.as_ref().map_or(0, bytes::Bytes::len)
-                    + headers.map(v1::Header::payload_bytes).sum::<usize>()
-            })
-            .sum(),
+        Some(v1::produce_request::Payload::Records(set)) => set.records.iter().map(record_bytes).sum(),
         None => 0,
     }
+}
+
+/// The bytes of a record's key, value and headers.
+fn record_bytes(record: &v1::Record) -> usize {
+    record.key.as_ref().map_or(0, bytes::Bytes::len)
+        + record.value.as_ref().map_or(0, bytes::Bytes::len)
+        + record.headers.iter().map(v1::Header::payload_bytes).sum::<usize>()
 }
 
 /// How much memory a request counts for: its payload, or the size of its decoded records if that is larger.
@@ -371,7 +398,7 @@ impl AppendedRequest {
                 })
                 .collect(),
         };
-        Ok(v1::ProduceResponse { results, positions })
+        Ok(v1::ProduceResponse { results, positions, delay_ids: Vec::new() })
     }
 }
 
@@ -391,6 +418,7 @@ fn result_of(write: &Write, acks: Acks) -> v1::ProduceResult {
             leader_epoch: write.leader_epoch.get(),
         }),
         error: None,
+        delay_id_prefix: String::new(),
     }
 }
 

@@ -4,6 +4,7 @@ use super::fence::SeenLeases;
 use crate::access::AccessControl;
 use crate::byte_budget::ByteBudget;
 use crate::config::BrokerConfig;
+use crate::delay::Delays;
 use crate::schemas::Schemas;
 use crate::transaction::Transactions;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub struct Writes {
     pub transactions: Arc<Transactions>,
     /// The schema registry.
     pub schemas: Arc<Schemas>,
+    /// The delayed records.
+    pub delays: Arc<Delays>,
     /// The newest lease epochs that coordinators have written with.
     pub leases: SeenLeases,
 }

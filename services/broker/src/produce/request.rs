@@ -1,9 +1,11 @@
 //! Checks everything about a produce request that does not depend on the topic.
 
 use super::transactional;
+use crate::delay::store::{delay_of, hash};
 use std::time::Duration;
 use thalweg_core::batch::ProducerStamp;
 use thalweg_core::compression::Compression;
+use thalweg_core::delay::MAX_ID_BYTES;
 use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 pub use thalweg_partition::append::Acks;
 use thalweg_proto::{ApiError, v1};
@@ -43,6 +45,7 @@ impl ProduceOptions {
         }
         let acks = acks(request.acks)?;
         transactional::check(request, acks)?;
+        check_delay_and_condition(request, acks)?;
         Ok(ProduceOptions {
             acks,
             timeout: match request.timeout_ms {
@@ -55,7 +58,47 @@ impl ProduceOptions {
     }
 }
 
+fn check_delay_and_condition(request: &v1::ProduceRequest, acks: Acks) -> Result<(), ApiError> {
+    let is_batch = matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_)));
+    let (field, message) = match (&request.delay, request.expected_offset) {
+        (Some(_), Some(_)) => ("expected_offset", "a delayed write cannot expect an offset"),
+        (_, None) if !request.write_id.is_empty() => {
+            ("write_id", "only a write with expected_offset has one")
+        }
+        (Some(_), None) if acks == Acks::None => {
+            ("acks", "a delayed write needs acks, because its answer has the ids")
+        }
+        (Some(delay), None) => return delay_of(delay).map(drop),
+        (None, None) => return Ok(()),
+        (None, Some(..0)) => ("expected_offset", "offsets count from 0"),
+        _ if request.partition.is_none() => {
+            ("partition", "an expected offset belongs to one partition: name it")
+        }
+        _ if acks != Acks::All => ("acks", "a conditional write needs ACKS_ALL: otherwise two could win"),
+        _ if request.write_id.is_empty() => return Ok(()),
+        _ if request.write_id.len() > MAX_ID_BYTES => ("write_id", "it has at most 249 bytes"),
+        _ if is_batch || request.producer.is_some() => {
+            ("write_id", "it is only for plain records without a producer")
+        }
+        _ => return Ok(()),
+    };
+    Err(ApiError::invalid(field, message))
+}
+
 fn producer(request: &v1::ProduceRequest) -> Result<ProducerStamp, ApiError> {
+    if let Some(expected) = request.expected_offset.filter(|_| !request.write_id.is_empty()) {
+        // The write is the only one of a producer of its own.
+        let ids = ProducerId::OF_WRITES;
+        let number =
+            hash(&[&expected.to_be_bytes(), request.write_id.as_bytes()]) % ids.end.abs_diff(ids.start);
+        let producer_id = ProducerId(ids.start + number.cast_signed());
+        return Ok(ProducerStamp {
+            producer_id,
+            producer_epoch: ProducerEpoch(0),
+            base_sequence: Sequence(0),
+            transactional: false,
+        });
+    }
     let Some(producer) = request.producer else { return Ok(ProducerStamp::NONE) };
     if matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_))) {
         return Err(ApiError::invalid("producer", "a record_batch names its producer itself"));
@@ -101,10 +144,13 @@ fn compression(number: i32) -> Result<Compression, ApiError> {
     }
 }
 
-/// Whether the client asked for no acknowledgement, and so does not see failures. Transactions need ACKS_ALL,
-/// and a client that asks for less gets the error.
+/// Whether the client asked for no acknowledgement, and so does not see failures. Transactions, delays and
+/// conditions need acks, and a client that asks for none gets the error.
 pub fn has_no_answer(request: &v1::ProduceRequest) -> bool {
-    request.acks == v1::Acks::None as i32 && request.transactional_id.is_empty()
+    request.acks == v1::Acks::None as i32
+        && request.transactional_id.is_empty()
+        && request.delay.is_none()
+        && request.expected_offset.is_none()
 }
 
 /// Whether any broker may serve a request of a stream. A commit names no routing, so the default applies.

@@ -2,7 +2,7 @@
 
 use super::fence::{Writer, refuse_internal};
 use super::request::Acks;
-use super::{Appender, Writes, is_unconfirmed};
+use super::{Appender, Writes, delayed};
 use crate::access::Caller;
 use crate::transaction::join::{Transaction, join_in_shared_epoch, write_markers};
 use std::sync::Arc;
@@ -56,8 +56,8 @@ pub async fn append(
         let partition = writes.engine.led_here_of(batch.topic, batch.topic_id, batch.partition)?;
         let header = BatchHeader::parse(&batch.bytes).map_err(|error| errors::of_batch(&error, "records"))?;
         let own = Transaction::named(write.id, header.producer_id.get(), header.producer_epoch.get().into())?;
-        let joins =
-            must_confirm(&partition, own.producer_id, own.producer_epoch) || is_unconfirmed(writes, &own);
+        let joins = must_confirm(&partition, own.producer_id, own.producer_epoch)
+            || writes.transactions.is_unconfirmed(&own);
         if !header.attributes.is_transactional() || *transaction.get_or_insert_with(|| own.clone()) != own {
             return Err(ApiError::invalid(
                 "records",
@@ -85,7 +85,7 @@ pub async fn append(
         }
         None => None,
     };
-    let mut appender = Appender::new(Writer::Client(caller.access.clone()));
+    let (mut appender, id) = (Appender::new(Writer::Client(caller.access.clone())), write.id);
     let mut append = async |batch: BatchToWrite<'_>, admitted: Result<_, ApiError>, before| {
         let is_overtaken = last_marker(&admitted) != before;
         let (partition, joins): (Arc<Partition>, bool) = admitted?;
@@ -103,6 +103,10 @@ pub async fn append(
             began_after: joined.and_then(|(_, joined)| joined.began_after),
             may_start_anywhere: batch.may_start_anywhere,
         });
+        if delayed::allows_headers(writes, batch.topic) {
+            let terms = (Acks::All, appender.rules);
+            return Box::pin(delayed::append_with_headers(writes, &partition, batch.bytes, terms, id)).await;
+        }
         appender.write(writes, &partition, batch.bytes, Acks::All, writes.engine.clock.now(), "records")
     };
     let mut results = Vec::with_capacity(admitted.len());

@@ -7,8 +7,11 @@
 //!      └── not read while `pending` or the broker's byte budget is full ──┘   (HTTP/2 flow control stops the sender)
 //! ```
 //! The first requests of a transaction are appended later, when their partitions have joined it: see
-//! [`join_queue`](super::join_queue). For commits, see [`stream_commit`](super::stream_commit).
+//! [`join_queue`](super::join_queue). For commits, see [`stream_commit`](super::stream_commit). Delayed records and
+//! conflicts get their answers from a future of their own.
 
+use super::conflict::Conflict;
+use super::delayed;
 use super::fence::Writer;
 use super::join_queue::{Answered, JoinQueue, Key, Waiting};
 use super::request::{Acks, DEFAULT_TIMEOUT, ProduceOptions, has_no_answer};
@@ -23,9 +26,11 @@ use crate::schemas::Incoming;
 use crate::stream::{MessageStream, Stopping};
 use crate::trace;
 use crate::transaction::join::{Transaction, is_ended};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use opentelemetry::trace::SpanContext;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +38,7 @@ use thalweg_core::ErrorCode;
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Registration, Slot, Waiter};
 use thalweg_proto::{ApiError, v1};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
@@ -59,10 +65,21 @@ enum Stage {
     Done,
 }
 
+type Answer = Result<v1::ProduceResponse, ApiError>;
+
+/// What has become of a request so far.
+enum Outcome {
+    /// It waits for the transaction's coordinator.
+    Joining,
+    /// Its answer comes from `later`.
+    Running,
+    Appended(AppendedRequest),
+    Answered(Answer),
+}
+
 struct Pending {
     correlation_id: u64,
-    // `None` while the request waits for the transaction's coordinator.
-    outcome: Option<Result<AppendedRequest, ApiError>>,
+    outcome: Outcome,
     // `None` if the request did not have to wait.
     deadline: Option<Instant>,
     charge: Charge,
@@ -77,6 +94,10 @@ struct ProduceStream {
     appender: Appender,
     joins: JoinQueue,
     commits: StreamCommits,
+    // The answers that are not there yet, with the numbers of their requests.
+    later: FuturesUnordered<BoxFuture<'static, (u64, Answer)>>,
+    // The delayed writes to one partition are made one after the other.
+    turns: HashMap<Key, Arc<Mutex<()>>>,
     // A request without a transaction that waits until earlier requests for its partition are appended.
     held: Option<v1::ProduceStreamRequest>,
     pending: VecDeque<Pending>,
@@ -107,6 +128,8 @@ impl ProduceStream {
             appender: Appender::new(writer),
             joins: JoinQueue::default(),
             commits: StreamCommits::new(access),
+            later: FuturesUnordered::new(),
+            turns: HashMap::new(),
             held: None,
             pending: VecDeque::new(),
             first_number: 0,
@@ -190,6 +213,7 @@ impl ProduceStream {
                 return Some(answer);
             }
             answered = self.joins.answered(), if !self.joins.is_empty() => self.handle_answered(answered),
+            Some((number, answer)) = self.later.next() => self.set_outcome(number, Outcome::Answered(answer), Vec::new()),
             message = self.inbound.next(), if wanted && room && pause.is_zero() => self.handle_message(message),
             // No more requests are there at the moment, so one call can be sent for all of their partitions.
             () = std::future::ready(()), if self.joins.has_next_call() => self.joins.send(&self.writes),
@@ -237,6 +261,9 @@ impl ProduceStream {
             self.push(correlation_id, Err(ApiError::invalid("produce", "name what to write")), 0);
             return;
         };
+        if produce.delay.is_some() {
+            return self.handle_delayed(correlation_id, produce);
+        }
         if produce.transactional_id.is_empty() && self.joins.is_ahead(&produce) {
             self.held = Some(v1::ProduceStreamRequest { produce: Some(produce), ..request });
             return;
@@ -247,9 +274,14 @@ impl ProduceStream {
             return;
         }
         let without_acks = has_no_answer(&produce);
+        let until = produce.expected_offset.map(|_| time_limit(&produce));
         let outcome =
             self.appender.append(&self.writes, produce, false, caller, self.writes.engine.clock.now());
         self.unflushed_bytes += bytes;
+        if let Some((conflict, until)) = self.appender.conflict.take().zip(until) {
+            let number = self.push_unfinished(correlation_id, Outcome::Running, until, 0);
+            return self.confirm(number, conflict, until);
+        }
         match outcome {
             Ok(appended) if appended.acks == Acks::None => {}
             Err(error) if without_acks => {
@@ -257,6 +289,50 @@ impl ProduceStream {
             }
             outcome => self.push(correlation_id, outcome, bytes),
         }
+    }
+
+    fn handle_delayed(&mut self, correlation_id: u64, request: v1::ProduceRequest) {
+        let writes = Arc::clone(&self.writes);
+        if let Err(error) = self.appender.writer.check(&writes.engine.metadata, &writes.leases, &request) {
+            return self.push(correlation_id, Err(error), 0);
+        }
+        let until = time_limit(&request);
+        let number = self.push_unfinished(correlation_id, Outcome::Running, until, weight(&request));
+        self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        let turn = Arc::clone(
+            self.turns.entry((request.topic.clone(), request.partition.unwrap_or(-1))).or_default(),
+        );
+        self.later.push(Box::pin(async move {
+            // New futures are first polled in their order, and the lock is fair.
+            let _turn = tokio::task::unconstrained(turn.lock()).await;
+            (number, delayed::write(&writes, request, until).await)
+        }));
+    }
+
+    /// Answers a request with its conflict when that is certain.
+    fn confirm(&mut self, number: u64, conflict: Conflict, until: Instant) {
+        let writes = Arc::clone(&self.writes);
+        self.later.push(Box::pin(async move { (number, Err(conflict.confirmed(&writes, until).await)) }));
+    }
+
+    /// Adds a request that is not appended yet, and returns its number.
+    fn push_unfinished(
+        &mut self,
+        correlation_id: u64,
+        outcome: Outcome,
+        until: Instant,
+        bytes: usize,
+    ) -> u64 {
+        self.pending_bytes += bytes;
+        let charge = self.writes.in_flight.charge(bytes);
+        self.pending.push_back(Pending {
+            correlation_id,
+            outcome,
+            deadline: Some(until),
+            charge,
+            _registrations: Vec::new(),
+        });
+        self.first_number + self.pending.len() as u64 - 1
     }
 
     /// Appends a request of a transaction, or lets it wait until its partition has joined the transaction.
@@ -268,17 +344,8 @@ impl ProduceStream {
         caller: Option<SpanContext>,
         bytes: usize,
     ) {
-        let timeout = ProduceOptions::of(&request).map_or(DEFAULT_TIMEOUT, |options| options.timeout);
-        let until = Instant::now() + timeout;
-        let number = self.first_number + self.pending.len() as u64;
-        self.pending_bytes += bytes;
-        self.pending.push_back(Pending {
-            correlation_id,
-            outcome: None,
-            deadline: Some(until),
-            charge: self.writes.in_flight.charge(bytes),
-            _registrations: Vec::new(),
-        });
+        let until = time_limit(&request);
+        let number = self.push_unfinished(correlation_id, Outcome::Joining, until, bytes);
         let waits =
             self.joins.is_ahead(&request) || self.appender.must_join(&self.writes, &request).is_some();
         let waiting = Waiting { number, request, transaction, caller, until };
@@ -325,7 +392,13 @@ impl ProduceStream {
         let Waiting { number, request, transaction, caller, until } = waiting;
         self.unflushed_bytes += weight(&request);
         let key: Key = (request.topic.clone(), request.partition.unwrap_or(-1));
-        match self.appender.append(&self.writes, request, joined, caller, self.writes.engine.clock.now()) {
+        let outcome =
+            self.appender.append(&self.writes, request, joined, caller, self.writes.engine.clock.now());
+        if let Some(conflict) = self.appender.conflict.take() {
+            self.set_outcome(number, Outcome::Running, Vec::new());
+            return self.confirm(number, conflict, until);
+        }
+        match outcome {
             Err(error) if is_ended(&error) => {
                 self.joins.explain(&self.writes, number, (transaction, key, until), error);
             }
@@ -336,9 +409,13 @@ impl ProduceStream {
     /// Sets the outcome of a request that has waited for the coordinator.
     fn finish(&mut self, number: u64, outcome: Result<AppendedRequest, ApiError>) {
         let registrations = self.register(&outcome);
+        self.set_outcome(number, outcome.into(), registrations);
+    }
+
+    fn set_outcome(&mut self, number: u64, outcome: Outcome, registrations: Vec<Registration>) {
         let at = number.checked_sub(self.first_number).and_then(|at| usize::try_from(at).ok());
         if let Some(pending) = at.and_then(|at| self.pending.get_mut(at)) {
-            (pending.outcome, pending._registrations) = (Some(outcome), registrations);
+            (pending.outcome, pending._registrations) = (outcome, registrations);
         }
     }
 
@@ -356,7 +433,7 @@ impl ProduceStream {
         self.pending_bytes += bytes;
         self.pending.push_back(Pending {
             correlation_id,
-            outcome: Some(outcome),
+            outcome: outcome.into(),
             deadline,
             charge: self.writes.in_flight.charge(bytes),
             _registrations: registrations,
@@ -366,9 +443,14 @@ impl ProduceStream {
     /// The answer to the oldest request, if it is ready.
     fn take_answer(&mut self) -> Option<v1::ProduceStreamResponse> {
         let head = self.pending.front()?;
-        let outcome = head.outcome.as_ref();
-        let settled =
-            outcome.is_some_and(|outcome| outcome.as_ref().map_or(true, AppendedRequest::is_settled));
+        let settled = match &head.outcome {
+            Outcome::Joining => false,
+            // Its future ends at the same deadline, with an error that tells more.
+            Outcome::Running if self.stop_deadline.is_none() => return None,
+            Outcome::Running => false,
+            Outcome::Appended(appended) => appended.is_settled(),
+            Outcome::Answered(_) => true,
+        };
         let mut stopped = false;
         if !settled {
             let now = Instant::now();
@@ -389,9 +471,10 @@ impl ProduceStream {
         self.pending_bytes -= head.charge.bytes();
         let unsettled = if stopped { errors::shutting_down } else { timed_out };
         let answer = match head.outcome {
-            Some(outcome) => outcome.and_then(|appended| appended.answer(unsettled)),
-            None if stopped => Err(errors::shutting_down()),
-            None => Err(not_joined()),
+            Outcome::Appended(appended) => appended.answer(unsettled),
+            Outcome::Answered(answer) => answer,
+            Outcome::Joining if !stopped => Err(not_joined()),
+            Outcome::Joining | Outcome::Running => Err(unsettled()),
         };
         Some(ack(head.correlation_id, answer))
     }
@@ -408,6 +491,17 @@ impl ProduceStream {
     }
 }
 
+impl From<Result<AppendedRequest, ApiError>> for Outcome {
+    fn from(result: Result<AppendedRequest, ApiError>) -> Outcome {
+        result.map_or_else(|error| Outcome::Answered(Err(error)), Outcome::Appended)
+    }
+}
+
+/// When the time of a request is over that begins now.
+fn time_limit(request: &v1::ProduceRequest) -> Instant {
+    Instant::now() + ProduceOptions::of(request).map_or(DEFAULT_TIMEOUT, |options| options.timeout)
+}
+
 /// The first message of a stream.
 pub fn opened(writes: &Writes) -> v1::ProduceStreamResponse {
     let limits = &writes.config.limits;
@@ -416,6 +510,7 @@ pub fn opened(writes: &Writes) -> v1::ProduceStreamResponse {
         max_request_bytes: limits.max_request_bytes as u64,
         accepts_commits: true,
         accepts_next_transaction: true,
+        accepts_delays_and_conditions: true,
     };
     v1::ProduceStreamResponse { event: Some(v1::produce_stream_response::Event::Opened(opened)) }
 }

@@ -8,7 +8,7 @@ use crate::access::Caller;
 use crate::local::acks::{timed_out, wait_for_acks};
 use crate::produce::Writes;
 use crate::trace;
-use crate::transaction::join::{explain, join};
+use crate::transaction::join::{Transaction, explain, join};
 use crate::transaction::join_span::JoinSpan;
 use opentelemetry::trace::SpanContext;
 use thalweg_core::{ErrorCode, Offset};
@@ -50,7 +50,7 @@ pub async fn produce(
             tracing::debug!(%error, "a produce request without acks was refused");
             return Ok(v1::ProduceResponse {
                 results: vec![result_without_acks(partition)],
-                positions: Vec::new(),
+                ..Default::default()
             });
         }
         Err(error) => return Err(error),
@@ -78,13 +78,27 @@ async fn append(
     if let Writer::Client(access) = &writer {
         writes.schemas.validate(access, &request).await?;
     }
-    let mut appender = Appender::new(writer);
-    let Some(transaction) = transaction_of(&request) else {
-        return appender.append(writes, request, false, caller, writes.engine.clock.now());
-    };
     let until =
         Instant::now() + ProduceOptions::of(&request).map_or(DEFAULT_TIMEOUT, |options| options.timeout);
     let until = deadline.map_or(until, |deadline| until.min(deadline));
+    let mut appender = Appender::new(writer);
+    let appended = match transaction_of(&request) {
+        Some(transaction) => append_in(writes, &mut appender, (transaction, request), caller, until).await,
+        None => appender.append(writes, request, false, caller, writes.engine.clock.now()),
+    };
+    match appender.conflict.take() {
+        Some(conflict) => Err(conflict.confirmed(writes, until).await),
+        None => appended,
+    }
+}
+
+async fn append_in(
+    writes: &Writes,
+    appender: &mut Appender,
+    (transaction, request): (Transaction, v1::ProduceRequest),
+    caller: Option<SpanContext>,
+    until: Instant,
+) -> Result<AppendedRequest, ApiError> {
     let client = Caller::of_broker(until);
     let (topic, partition) = (request.topic.clone(), request.partition.unwrap_or(-1));
     let joins = appender.must_join(writes, &request).is_some();

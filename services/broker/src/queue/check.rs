@@ -110,7 +110,7 @@ pub fn dead_letter_topic(queues: &Queues, name: &str, may_be_missing: bool) -> R
         Err(ApiError::new(ErrorCode::InvalidConfig, format!("topic {name} cannot take dead letters: {why}")))
     };
     match queues.groups.engine.metadata.image().topic(name) {
-        _ if thalweg_core::metadata::shards::SHARDED_TOPICS.contains(&name) => refuse("it is internal"),
+        _ if thalweg_core::metadata::shards::is_reserved(name) => refuse("it is internal"),
         Some(topic) if topic.config.cleanup_policy.compact => {
             refuse("it is compacted, so it would lose letters")
         }

@@ -77,19 +77,13 @@ pub async fn confirm_leader(
     if !is_beyond_end(&error) {
         return error;
     }
-    let at = partition.topic_partition();
-    let confirmed = local.wait_for_current_metadata().await;
-    if confirmed {
-        let image = local.engine.metadata.image();
-        let state = image.topic(at.topic.as_str()).and_then(|topic| topic.partition(at.partition));
-        let leads =
-            state.is_some_and(|state| state.leader == local.config.node_id && state.leader_epoch == epoch);
-        if leads && partition.leading().is_some_and(|role| role.leader_epoch == epoch) {
-            return error;
-        }
-        if state.is_none_or(|state| state.leader != local.config.node_id) {
-            return local.engine.not_led_here(at.topic.as_str(), at.partition.get());
-        }
+    if local.still_leads(partition, epoch).await {
+        return error;
+    }
+    let (at, image) = (partition.topic_partition(), local.engine.metadata.image());
+    let state = image.topic(at.topic.as_str()).and_then(|topic| topic.partition(at.partition));
+    if state.is_none_or(|state| state.leader != local.config.node_id) {
+        return local.engine.not_led_here(at.topic.as_str(), at.partition.get());
     }
     unconfirmed(partition)
 }

@@ -2,14 +2,13 @@
 //! remembers, and the abort of a transaction that hangs in one partition.
 
 use super::check;
-use crate::local::acks::{timed_out, wait_for_acks};
+use crate::local::acks::acknowledged;
 use crate::read::check_routing;
 use crate::transaction::Transactions;
 use std::sync::Arc;
 use thalweg_core::transaction::Outcome;
 use thalweg_core::{Moment, Offset, ProducerId};
-use thalweg_partition::append::{Acks, Progress, Write};
-use thalweg_partition::errors;
+use thalweg_partition::append::Write;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::transaction::{ProducerSummary, end_open, producers, producers_from};
 use thalweg_proto::{ApiError, v1};
@@ -101,14 +100,5 @@ pub(super) async fn end(
     let role = partition.leading().ok_or_else(|| transactions.engine.not_led_here(topic, number))?.clone();
     let now = Moment { wall: transactions.engine.clock.now(), steady: transactions.engine.clock.steady() };
     let write = append(&partition, &role, now)?;
-    let unsettled = tokio::select! {
-        () = wait_for_acks(&write, Acks::All) => timed_out(),
-        () = tokio::time::sleep_until(until) => timed_out(),
-        () = transactions.engine.answers_due() => errors::shutting_down(),
-    };
-    match write.progress(Acks::All) {
-        Progress::Done => Ok(()),
-        Progress::Waiting => Err(unsettled),
-        Progress::Failed(error) => Err(error),
-    }
+    acknowledged(&transactions.engine, &write, until).await
 }

@@ -1,5 +1,6 @@
 //! [`Transactions`]: what transactions and producer ids need.
 
+use super::join::Transaction;
 use super::marker_counts::MarkerCounts;
 use super::producers::TransactionalProducers;
 use crate::access::AccessControl;
@@ -34,4 +35,11 @@ pub struct Transactions {
     pub producer_ids: ProducerIds,
     /// The transactional ids of the producers that write here.
     pub producers: TransactionalProducers,
+}
+
+impl Transactions {
+    /// Whether the coordinator must confirm that the producer id is that of the transactional id.
+    pub fn is_unconfirmed(&self, transaction: &Transaction) -> bool {
+        self.access.is_on() && !self.producers.is_confirmed(transaction)
+    }
 }

@@ -354,6 +354,13 @@ impl ControllerService for FakeController {
         Err(Status::unimplemented("tests/cluster/schemas tests the registry with real controllers"))
     }
 
+    async fn create_delayed_topic(
+        &self,
+        _: Request<internal::CreateDelayedTopicRequest>,
+    ) -> Result<Answer<internal::CreateDelayedTopicResponse>, Status> {
+        Err(Status::unimplemented("tests/cluster/delays tests delayed records with real controllers"))
+    }
+
     async fn change_access(
         &self,
         request: Request<internal::ChangeAccessRequest>,

@@ -1,6 +1,6 @@
 //! Creates the internal topics: `__consumer_offsets` once there are a coordinator and enough brokers,
-//! `__transaction_state` when the first transactional id is used, and `__schemas` with the first change of the schema
-//! registry. If the metadata was lost, they are restored from the brokers' data.
+//! `__transaction_state` when the first transactional id is used, `__schemas` with the first change of the schema
+//! registry, and `__delayed` with the first delayed record. If the metadata was lost, they are restored from the brokers' data.
 
 use crate::config::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::quorum::{Quorum, no_leader};
@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_core::config::Overrides;
+use thalweg_core::delay::MAX_SHARDS;
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::features::{SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
-use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, SCHEMAS_TOPIC_SETTINGS, TRANSACTIONS_TOPIC};
+use thalweg_core::metadata::features::{DELAYS_LEVEL, SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
+use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{Command, MetadataImage};
 use thalweg_core::{ErrorCode, MetadataVersion, TopicId, TopicName};
 use thalweg_proto::ApiError;
@@ -52,6 +53,8 @@ pub struct TopicsOnDemand {
     pub transactions: InternalTopic,
     /// `__schemas`.
     pub schemas: InternalTopic,
+    /// `__delayed`.
+    pub delayed: InternalTopic,
 }
 
 /// An internal topic that this controller creates while it leads. Cheap to clone.
@@ -108,6 +111,22 @@ impl InternalTopic {
             wanted,
             is_needed: Arc::new(watch::Sender::new(false)),
             awaits_earlier: Arc::new(true.into()),
+        }
+    }
+
+    /// `__delayed`, with as many replicas as `__consumer_offsets`. It is needed from the first call of
+    /// [`create`](InternalTopic::create) on.
+    pub fn delayed(config: &ControllerConfig) -> InternalTopic {
+        let wanted = InternalTopicSpec {
+            name: DELAYED_TOPIC,
+            users: "delayed records",
+            partitions: config.offsets_topic_partitions.min(MAX_SHARDS),
+            replication_factor: config.offsets_topic_replication_factor,
+        };
+        InternalTopic {
+            wanted,
+            is_needed: Arc::new(watch::Sender::new(false)),
+            awaits_earlier: Arc::default(),
         }
     }
 
@@ -187,7 +206,7 @@ impl InternalTopic {
             }
             if self.next(&image, true) == Next::Create {
                 possible.get_or_insert_with(Instant::now);
-            } else if wanted.name == SCHEMAS_TOPIC {
+            } else if wanted.has_users_data() {
                 possible = None;
             }
             let next = self.next(&image, is_needed);
@@ -195,6 +214,7 @@ impl InternalTopic {
                 log_wait(next, &image, wanted);
             }
             let reported = possible.unwrap_or_else(Instant::now) + REPORT_WAIT;
+            let may_have_old_data = may_have_old_data || (wanted.has_users_data() && image.was_recovered());
             if next == Next::Create && may_have_old_data && Instant::now() < reported {
                 // Brokers report within a few seconds that they have set the topic aside. A new topic would
                 // take its name, so wait for the reports first.
@@ -257,10 +277,9 @@ fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Ne
         _ if image.feature_level() < wanted.needed_level() => Next::AwaitLevel,
         Some(topic) if topic.internal => Next::Nothing,
         Some(_) => Next::NameTaken,
-        None if image.coordinators().len() == 0 => Next::AwaitCoordinator,
+        None if image.coordinators().len() == 0 && wanted.name != DELAYED_TOPIC => Next::AwaitCoordinator,
         None if replica_takers(image) < replicas => Next::AwaitBrokers,
-        // An empty registry would give the ids of the earlier one again.
-        None if wanted.name == SCHEMAS_TOPIC
+        None if wanted.has_users_data()
             && image.brokers().filter(|broker| broker.fenced).count() >= replicas =>
         {
             Next::AwaitReports
@@ -299,10 +318,17 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
 }
 
 impl InternalTopicSpec {
+    /// Whether a new topic must not take the name of an earlier one. An empty registry would give its ids again, and
+    /// delayed records would never be delivered.
+    fn has_users_data(self) -> bool {
+        [SCHEMAS_TOPIC, DELAYED_TOPIC].contains(&self.name)
+    }
+
     fn needed_level(self) -> u16 {
         match self.name {
             TRANSACTIONS_TOPIC => TRANSACTIONS_LEVEL,
             SCHEMAS_TOPIC => SCHEMAS_LEVEL,
+            DELAYED_TOPIC => DELAYS_LEVEL,
             _ => 0,
         }
     }
@@ -367,7 +393,7 @@ fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
         TRANSACTIONS_TOPIC => {
             &[("compression.type", "uncompressed"), ("unclean.leader.election.enable", "false")]
         }
-        SCHEMAS_TOPIC => &SCHEMAS_TOPIC_SETTINGS,
+        SCHEMAS_TOPIC | DELAYED_TOPIC => &FIXED_SETTINGS,
         _ => &[("compression.type", "producer"), ("max.message.bytes", MESSAGE_BYTES)],
     };
     overrides.extend(own.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));

@@ -130,6 +130,7 @@ impl Duties {
             offsets_topic.run(&self.quorum, &self.recoveries, may_have_old_data),
             self.on_demand.transactions.run(&self.quorum, &self.recoveries, may_have_old_data),
             self.on_demand.schemas.run(&self.quorum, &self.recoveries, may_have_old_data),
+            self.on_demand.delayed.run(&self.quorum, &self.recoveries, may_have_old_data),
             addresses::run(&self.quorum, &self.peers, &self.voters),
             unreachable_leaders::run(&self.quorum, &self.reports),
             voter_health::run(&self.quorum, &self.voters),

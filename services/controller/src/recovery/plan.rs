@@ -7,7 +7,7 @@ use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{RecoveredPartition, RestoreTopic};
 use thalweg_core::metadata::recovery::{Choice, ElectionConditions, choose};
 use thalweg_core::metadata::shards::{
-    SCHEMAS_TOPIC, SCHEMAS_TOPIC_SETTINGS, TRANSACTIONS_TOPIC, is_reserved,
+    DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
 };
 use thalweg_core::metadata::{MetadataImage, PartitionImage};
 use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
@@ -150,7 +150,7 @@ fn keep_all(name: &TopicName) -> Overrides {
     let keys: &[(&str, &str)] = match name.as_str() {
         OFFSETS_TOPIC => &[("cleanup.policy", "compact"), ("max.message.bytes", "8388608")],
         TRANSACTIONS_TOPIC => &[("cleanup.policy", "compact")],
-        SCHEMAS_TOPIC => &SCHEMAS_TOPIC_SETTINGS,
+        SCHEMAS_TOPIC | DELAYED_TOPIC => &FIXED_SETTINGS,
         _ => &[("retention.ms", "-1"), ("retention.bytes", "-1")],
     };
     keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

@@ -194,6 +194,14 @@ impl Internal {
         Ok(wire::CreateSchemasTopicResponse { metadata_version: version.get() })
     }
 
+    async fn create_delayed_topic(
+        &self,
+        _: wire::CreateDelayedTopicRequest,
+    ) -> Result<wire::CreateDelayedTopicResponse, ApiError> {
+        let version = self.on_demand.delayed.create(&self.quorum).await?;
+        Ok(wire::CreateDelayedTopicResponse { metadata_version: version.get() })
+    }
+
     async fn allocate(
         &self,
         request: wire::AllocateProducerIdsRequest,
@@ -373,6 +381,15 @@ impl ControllerService for Internal {
     ) -> Result<Response<wire::CreateSchemasTopicResponse>, Status> {
         routed!(self.router, request, ControllerServiceClient::create_schemas_topic, |r| {
             self.create_schemas_topic(r)
+        })
+    }
+
+    async fn create_delayed_topic(
+        &self,
+        request: Request<wire::CreateDelayedTopicRequest>,
+    ) -> Result<Response<wire::CreateDelayedTopicResponse>, Status> {
+        routed!(self.router, request, ControllerServiceClient::create_delayed_topic, |r| {
+            self.create_delayed_topic(r)
         })
     }
 

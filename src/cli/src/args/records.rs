@@ -47,6 +47,8 @@ pub struct CopyArgs {
   thalweg produce copy saved                           write exported records again, with keys, headers and timestamps
   thalweg produce events --transactional-id import-7 access.log      all lines count, or none
   tail -f access.log | thalweg produce events --transactional-id web-1 --transaction-ms 1000
+  echo pay | thalweg produce reminders --delay 10m --delay-id order-7
+  echo 'withdrew 30' | thalweg produce account-7 --expect-offset 42   only if nobody has written since offset 41
 
 Only the final \\n of a line is removed; all other bytes are kept. A key does not get the byte-order mark or
 the \\r at the end of a line that a file from Windows has. If the first line of a file is a record as
@@ -118,6 +120,20 @@ pub struct ProduceArgs {
     /// --transactional-id
     #[arg(long, env = "THALWEG_TRANSACTION_TIMEOUT_MS", value_name = "MS", default_value_t = 60_000, value_parser = millis)]
     pub transaction_timeout_ms: u64,
+    /// Store the records now, and append them to the topic after this time, such as 10m. At most 366d
+    #[arg(long, env = "THALWEG_DELAY", value_name = "TIME", value_parser = thalweg_core::units::parse_duration, group = "due")]
+    pub delay: Option<std::time::Duration>,
+    /// Store the records now, and append them to the topic at this time: RFC 3339 (2026-01-31T12:00:00Z), or
+    /// milliseconds since 1970
+    #[arg(long, env = "THALWEG_DELIVER_AT", value_name = "T", group = "due")]
+    pub deliver_at: Option<Moment>,
+    /// Id by which `thalweg delayed cancel` finds the records [default: one for each record, which -o json prints]
+    #[arg(long, env = "THALWEG_DELAY_ID", value_name = "ID", requires = "due")]
+    pub delay_id: Option<String>,
+    /// Write only if the partition has no record at this offset or after it. The whole input is written, or nothing.
+    /// Needs --partition, one key for all records, or a topic with one partition
+    #[arg(long, env = "THALWEG_EXPECT_OFFSET", value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["due", "transactional_id"])]
+    pub expect_offset: Option<i64>,
     /// The flags for records with a schema
     #[command(flatten)]
     pub encoding: EncodingArgs,

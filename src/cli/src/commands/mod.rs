@@ -7,6 +7,7 @@ pub mod cert;
 pub mod cluster;
 pub mod completions;
 pub mod consume;
+pub mod delayed;
 pub mod group;
 pub mod health;
 pub mod log;

@@ -14,7 +14,7 @@ use crate::leader::warn_without_leader;
 use encoder::Encoder;
 use indicatif::{ProgressBar, ProgressStyle};
 use input::{Input, InputRecord, LineLocation};
-use outcomes::{Failure, Printer, Results};
+use outcomes::{Acknowledged, Failure, Printer, Results};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::{self, IsTerminal};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
 use thalweg_client::{
-    Client, DeliveryError, Header, Producer, ProducerConfig, RecordMetadata, Transaction, TransactionError,
+    Client, Delay, DeliveryError, Header, Offset, Producer, ProducerConfig, Transaction, TransactionError,
 };
 use thalweg_core::ErrorCode;
 use tokio::sync::mpsc;
@@ -54,6 +54,7 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     let sending = Sending {
         args: &args,
         headers: headers(&args),
+        delay: delay(&args),
         results: Arc::default(),
         printer: (global.output == OutputFormat::Json).then(Printer::start),
     };
@@ -69,7 +70,11 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     }
     let written = sent?;
     if global.output == OutputFormat::Text && io::stderr().is_terminal() {
-        eprintln!("{written} written to {}", args.topic);
+        eprintln!(
+            "{written} {} {}",
+            if sending.delay.is_some() { "stored for" } else { "written to" },
+            args.topic
+        );
     }
     Ok(())
 }
@@ -80,11 +85,19 @@ fn headers(args: &ProduceArgs) -> Vec<Header<'_>> {
     headers.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) }).collect()
 }
 
+/// The delay of `--delay` or `--deliver-at`.
+fn delay(args: &ProduceArgs) -> Option<Delay<'_>> {
+    let at = args.deliver_at.map(|time| Delay::at(time.resolve(crate::time::now())));
+    let delay = args.delay.map(Delay::after).or(at)?;
+    Some(args.delay_id.as_deref().map_or(delay, |id| delay.id(id)))
+}
+
 /// What all ways of sending need.
 struct Sending<'a> {
     args: &'a ProduceArgs,
     /// The headers of `--header`.
     headers: Vec<Header<'a>>,
+    delay: Option<Delay<'a>>,
     results: Arc<Results>,
     printer: Option<Printer>,
 }
@@ -115,6 +128,9 @@ impl Sending<'_> {
                 return Err(error.with_hint("the controllers may have no leader: thalweg cluster health"));
             }
         };
+        if let Some(expected) = self.args.expect_offset {
+            return self.send_conditional(&producer, input, Offset(expected)).await;
+        }
         let sent = self.send_all(&producer, input).await;
         let closed = producer.close().await;
         let delivered = self.results.delivered();
@@ -130,6 +146,46 @@ impl Sending<'_> {
         })?;
         closed.map_err(CliError::failed)?;
         Ok(format!("{delivered} records"))
+    }
+
+    /// Sends the whole input as one conditional write.
+    async fn send_conditional(
+        &self,
+        producer: &Producer,
+        input: &mut Input<'_>,
+        expected: Offset,
+    ) -> Result<String, CliError> {
+        let (mut records, mut bytes, limit) = (Vec::new(), 0, self.args.max_request_size);
+        while let Some(record) = input.next().await? {
+            let headers = record.headers(&self.headers);
+            let one = input.to_send(&record, &headers);
+            bytes += thalweg_core::batch::record_size_bound(one.key, one.value, one.headers);
+            if bytes > limit {
+                let error = CliError::failed(format_args!(
+                    "a conditional write has at most {limit} bytes; nothing was written"
+                ));
+                return Err(error.with_hint(
+                    "raise --max-request-size; the topic's max.message.bytes must allow this size too",
+                ));
+            }
+            records.push(record);
+        }
+        let headers = Vec::from_iter(records.iter().map(|record| record.headers(&self.headers)));
+        let all = records.iter().zip(&headers).map(|(record, headers)| input.to_send(record, headers));
+        let delivery = producer
+            .send_conditional(all, expected)
+            .await
+            .map_err(|error| self.failed(&error, error.code()))?;
+        let first = delivery.await.map_err(|error| self.failed(&error, error.code()))?;
+        for index in (0..).take(records.len()) {
+            let Some(printer) = &self.printer else { break };
+            let Some(ticket) = printer.ticket().await else { break };
+            ticket.print(Acknowledged::At(
+                first.partition,
+                if first.offset == Offset::NONE { first.offset } else { first.offset.advance(index) },
+            ));
+        }
+        Ok(format!("{} records", records.len()))
     }
 
     async fn send_all(&self, producer: &Producer, input: &mut Input<'_>) -> Result<(), CliError> {
@@ -158,25 +214,30 @@ impl Sending<'_> {
             None => None,
         };
         let (results, place) = (Arc::clone(&self.results), record.place().cloned());
-        let note = move |outcome: Result<RecordMetadata, DeliveryError>| {
-            if let (Ok(metadata), Some(ticket)) = (&outcome, ticket) {
-                ticket.print(metadata);
-            }
-            results.record(outcome, place);
+        let open = if let Target::Transaction(_, open) = target { Some(open.clone()) } else { None };
+        let note = move |outcome: Result<Acknowledged, DeliveryError>| {
+            results.record(
+                outcome.map(|acknowledged| ticket.map_or((), |ticket| ticket.print(acknowledged))),
+                place,
+            );
+            drop(open);
         };
         let headers = record.headers(&self.headers);
         let to_send = input.to_send(record, &headers);
-        let sent = match target {
-            Target::Producer(producer) => {
-                producer.send_with(to_send, note).await.map_err(TransactionError::from)
+        let sent = match (target, self.delay) {
+            (Target::Producer(producer), None) => producer
+                .send_with(to_send, |at| note(at.map(Into::into)))
+                .await
+                .map_err(TransactionError::from),
+            (Target::Producer(producer), Some(delay)) => producer
+                .send_delayed_with(to_send, delay, |at| note(at.map(Acknowledged::Delayed)))
+                .await
+                .map_err(TransactionError::from),
+            (Target::Transaction(transaction, _), None) => {
+                transaction.send_with(to_send, |at| note(at.map(Into::into))).await
             }
-            Target::Transaction(transaction, open) => {
-                let open = open.clone();
-                let note = move |outcome| {
-                    note(outcome);
-                    drop(open);
-                };
-                transaction.send_with(to_send, note).await
+            (Target::Transaction(transaction, _), Some(delay)) => {
+                transaction.send_delayed_with(to_send, delay, |at| note(at.map(Acknowledged::Delayed))).await
             }
         };
         match sent {

@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod delays;
 mod groups;
 mod offsets;
 mod placement;

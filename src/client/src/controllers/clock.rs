@@ -8,21 +8,19 @@
 //!   counts.
 //! - [`latest`](ClusterClock::latest) has the steady time, and a time to store that later decides when data
 //!   is deleted: the later of the machine's clock and the leading controller's clock.
+//! - [`range`](ClusterClock::range) has both clocks. It decides when delayed records are due.
 //!
-//! So a wrong clock, here or at the controller, can delay a deletion, but does not cause an early one.
+//! So a wrong clock, here or at the controller, can delay a deletion or a delivery, but does not cause an early one.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use thalweg_core::delay::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::{Clock, Moment, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-/// The difference from which a clock counts as wrong, in milliseconds. Clocks with NTP differ by a few
-/// milliseconds. A machine that was paused needs some seconds until its clock is right again.
-const WRONG_FROM_MS: i64 = 10_000;
 
 /// The difference between this machine's clock and the leading controller's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +40,7 @@ impl ClockDifference {
 
     /// Whether one of the two clocks must be wrong: they differ by at least 10 s.
     pub fn is_wrong(&self) -> bool {
-        self.at_least_ms() >= WRONG_FROM_MS
+        self.at_least_ms() >= WRONG_CLOCK_MS
     }
 }
 
@@ -51,6 +49,9 @@ impl ClockDifference {
 struct ClockReadings {
     answered: bool,
     difference: Option<ClockDifference>,
+    /// What the leading controller's clock would have shown at the start of this process. It is a range because the
+    /// answer's travel time is unknown.
+    controller_start: Option<TimeRange>,
 }
 
 /// The time of this process, compared with the leading controller's clock.
@@ -60,6 +61,7 @@ pub struct ClusterClock {
     /// The steady time at the start, in milliseconds.
     steady_start: AtomicI64,
     heard: watch::Sender<ClockReadings>,
+    jumps: Mutex<JumpGuard>,
 }
 
 impl fmt::Debug for ClusterClock {
@@ -78,7 +80,13 @@ impl ClusterClock {
     /// A clock that starts now.
     pub fn new(machine: Arc<dyn Clock>) -> ClusterClock {
         let steady_start = AtomicI64::new(machine.now().as_millis());
-        ClusterClock { machine, started: Instant::now(), steady_start, heard: watch::Sender::default() }
+        ClusterClock {
+            machine,
+            started: Instant::now(),
+            steady_start,
+            heard: watch::Sender::default(),
+            jumps: Mutex::default(),
+        }
     }
 
     /// The time of the machine's clock.
@@ -91,8 +99,39 @@ impl ClusterClock {
         if planted(Bug::RetentionTrustsClocks) {
             return self.now();
         }
-        let passed = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
-        Timestamp(self.steady_start.load(Ordering::Relaxed)).saturating_add_millis(passed)
+        Timestamp(self.steady_start.load(Ordering::Relaxed)).saturating_add_millis(self.elapsed_ms())
+    }
+
+    fn elapsed_ms(&self) -> i64 {
+        i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
+    }
+
+    /// The time by the machine's clock and by the leading controller's, as far as they certainly differ. For a while after
+    /// both have jumped, it also has the time without the jump. `None` until a controller has sent its time.
+    pub fn range(&self) -> Option<TimeRange> {
+        let (start, machine, elapsed) =
+            (self.heard.borrow().controller_start?, self.now(), self.elapsed_ms());
+        if planted(Bug::DelayTrustsClock) {
+            return Some(machine.into());
+        }
+        let [earliest, latest] =
+            [start.earliest, start.latest].map(|start| start.saturating_add_millis(elapsed));
+        let clocks = match machine {
+            _ if machine < earliest => TimeRange { earliest: machine, latest },
+            _ if machine > latest => TimeRange { earliest, latest: machine },
+            _ => machine.into(),
+        };
+        Some(self.jumps().widen(clocks, elapsed))
+    }
+
+    /// Whether both clocks have jumped, and [`range`](Self::range) does not believe them yet.
+    pub fn has_jumped(&self) -> bool {
+        self.range().is_some() && self.jumps().doubts()
+    }
+
+    fn jumps(&self) -> MutexGuard<'_, JumpGuard> {
+        // Each step leaves a valid state.
+        self.jumps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The current time of the machine's clock and the steady time.
@@ -128,8 +167,17 @@ impl ClusterClock {
                 self.steady_start.fetch_sub(ahead_ms, Ordering::Relaxed);
             }
         }
+        // The margin is for the rounding of three clocks to milliseconds.
+        let controller_start = controller_time_ms.map(|theirs| {
+            let start = Timestamp(theirs).saturating_add_millis(-self.elapsed_ms());
+            TimeRange {
+                earliest: start.saturating_add_millis(-2),
+                latest: start.saturating_add_millis(way.saturating_add(3)),
+            }
+        });
         self.heard.send_modify(|heard| {
             heard.answered = true;
+            heard.controller_start = controller_start.or(heard.controller_start);
             heard.difference = difference.or(heard.difference);
         });
     }

@@ -57,6 +57,10 @@ impl Lane {
         let verdict = self.window.answer(answer);
         // Pause, so that a leader that refuses each new epoch is not asked without end.
         self.reroute.pause |= self.window.needs_epoch();
+        if error.code == ErrorCode::OffsetConflict {
+            self.backoff.reset();
+            self.window.leave_gap();
+        }
         match verdict {
             Verdict::Settled(mut batch) => batch.fail(DeliveryError::Refused(Arc::new(error))),
             Verdict::AlreadyWritten(mut batch) => batch.delivered(Written::UNKNOWN),

@@ -96,6 +96,11 @@ impl Batch {
         self.shared.trace.as_ref().map(|batch_context| batch_context.wire().clone())
     }
 
+    /// The offset that the batch expects, if it is a conditional write.
+    pub(crate) fn expected(&self) -> Option<Offset> {
+        self.shared.state.expected
+    }
+
     pub(crate) fn created(&self) -> Instant {
         self.created
     }
@@ -120,15 +125,18 @@ impl Batch {
                 Ok(written) if written.base_offset != Offset::NONE => {
                     self.shared.tracked.written(|| (self.shared.state.at(), written.base_offset));
                 }
+                Ok(written) if written.id_prefix.is_some() => {
+                    self.shared.tracked.delayed(|| self.shared.state.at())
+                }
                 Ok(_) => {}
             }
             self.shared.state.settle(self.first, self.count, self.shared.total, result);
         }
     }
 
-    /// Splits the batch into two halves. Returns the batch itself if it has only one record.
+    /// Splits the batch into two halves. Returns the batch itself if it has only one record, or is conditional.
     pub(crate) fn split_if_many(mut self) -> Result<[Batch; 2], Batch> {
-        if self.count < 2 {
+        if self.count < 2 || self.expected().is_some() {
             return Err(self);
         }
         let [left, right] = match self.halves() {

@@ -11,20 +11,24 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker};
 use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
-pub(crate) type Callback = Box<dyn FnOnce(Result<RecordMetadata, DeliveryError>) + Send>;
+/// Takes the outcome of a record, and the id that the broker has made for a delayed one.
+pub(crate) type Callback = Box<dyn FnOnce(Result<RecordMetadata, DeliveryError>, Option<String>) + Send>;
 
 /// The position and time of a run of written records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Written {
     /// The first record's offset. [`Offset::NONE`] if unknown.
     pub(crate) base_offset: Offset,
     /// The leader's append time, if it replaces the records' timestamps.
     pub(crate) append_time: Option<Timestamp>,
+    /// The start of the generated ids, if the records are delayed.
+    pub(crate) id_prefix: Option<String>,
 }
 
 impl Written {
     /// The records are written, but their offsets are unknown.
-    pub(crate) const UNKNOWN: Written = Written { base_offset: Offset::NONE, append_time: None };
+    pub(crate) const UNKNOWN: Written =
+        Written { base_offset: Offset::NONE, append_time: None, id_prefix: None };
 }
 
 /// The outcome of the records `first .. first + count` of a batch.
@@ -40,6 +44,8 @@ struct Part {
 pub(crate) struct BatchState {
     topic: TopicName,
     partition: PartitionId,
+    /// The offset that a conditional write expects.
+    pub(crate) expected: Option<Offset>,
     /// Set once, when every record has an outcome. It has one part unless the batch was split.
     done: OnceLock<Vec<Part>>,
     waiting: Mutex<Waiting>,
@@ -76,9 +82,19 @@ pub struct Delivery {
 
 impl BatchState {
     pub(crate) fn new(topic: TopicName, partition: PartitionId) -> Arc<BatchState> {
+        BatchState::with(topic, partition, None)
+    }
+
+    /// The state of a conditional write.
+    pub(crate) fn conditional(topic: TopicName, partition: PartitionId, expected: Offset) -> Arc<BatchState> {
+        BatchState::with(topic, partition, Some(expected))
+    }
+
+    fn with(topic: TopicName, partition: PartitionId, expected: Option<Offset>) -> Arc<BatchState> {
         Arc::new(BatchState {
             topic,
             partition,
+            expected,
             done: OnceLock::new(),
             waiting: Mutex::default(),
             only_commit_waits: AtomicBool::new(false),
@@ -132,7 +148,7 @@ impl BatchState {
         for (index, timestamp, callback) in waiting.1 {
             let outcome = self.outcome(index, timestamp).unwrap_or(Err(DeliveryError::SenderGone));
             // A panic in the application's callback must not end the task that sends all records.
-            if catch_unwind(AssertUnwindSafe(|| callback(outcome))).is_err() {
+            if catch_unwind(AssertUnwindSafe(|| callback(outcome, self.generated_id(index)))).is_err() {
                 tracing::error!(topic = %self.topic, partition = %self.partition, "a send callback panicked");
             }
         }
@@ -142,12 +158,22 @@ impl BatchState {
         self.done.get().is_some()
     }
 
+    fn part(&self, index: u32) -> Option<&Part> {
+        self.done.get()?.iter().find(|part| index >= part.first && index - part.first < part.count)
+    }
+
+    fn generated_id(&self, index: u32) -> Option<String> {
+        let part = self.part(index)?;
+        Some(format!("{}{}", part.result.as_ref().ok()?.id_prefix.as_ref()?, index - part.first))
+    }
+
     fn outcome(&self, index: u32, timestamp: Timestamp) -> Option<Result<RecordMetadata, DeliveryError>> {
-        let parts = self.done.get()?;
-        let part = parts.iter().find(|part| index >= part.first && index - part.first < part.count)?;
+        let part = self.part(index)?;
         Some(match &part.result {
             Err(error) => {
-                self.reported_failures.fetch_add(1, Ordering::Relaxed);
+                // A conditional write has one delivery for all its records.
+                self.reported_failures
+                    .fetch_add(if self.expected.is_some() { part.count } else { 1 }, Ordering::Relaxed);
                 Err(error.of_record(index - part.first))
             }
             Ok(written) => Ok(RecordMetadata {
@@ -221,6 +247,11 @@ impl Delivery {
         self.batch.outcome(self.index, self.timestamp)
     }
 
+    /// The id that the broker has made, if the record is delayed and stored.
+    pub(super) fn generated_id(&self) -> Option<String> {
+        self.batch.generated_id(self.index)
+    }
+
     /// The record's partition, as named in the record or chosen by the partitioner.
     pub fn partition(&self) -> PartitionId {
         self.batch.partition
@@ -249,7 +280,7 @@ mod tests {
     }
 
     fn written(base: i64) -> Result<Written, DeliveryError> {
-        Ok(Written { base_offset: Offset(base), append_time: None })
+        Ok(Written { base_offset: Offset(base), ..Written::UNKNOWN })
     }
 
     fn offset(batch: &Arc<BatchState>, index: u32) -> Option<i64> {
@@ -268,7 +299,7 @@ mod tests {
     #[test]
     fn an_unknown_offset_stays_unknown_for_every_record() {
         let batch = state();
-        batch.settle(0, 9, 9, Ok(Written { base_offset: Offset::NONE, append_time: Some(Timestamp(3)) }));
+        batch.settle(0, 9, 9, Ok(Written { append_time: Some(Timestamp(3)), ..Written::UNKNOWN }));
         let outcome = Delivery::new(batch, 8, Timestamp(7)).try_outcome().unwrap().unwrap();
         assert_eq!((outcome.offset, outcome.timestamp), (Offset::NONE, Timestamp(3)));
     }
@@ -279,7 +310,7 @@ mod tests {
         let seen = Arc::new(AtomicUsize::new(0));
         for index in 0..3 {
             let seen = Arc::clone(&seen);
-            let callback = move |outcome: Result<RecordMetadata, DeliveryError>| {
+            let callback = move |outcome: Result<RecordMetadata, DeliveryError>, _| {
                 assert_ne!(index, 1, "a program's own mistake");
                 seen.fetch_add(outcome.unwrap().offset.get() as usize, Ordering::Relaxed);
             };

@@ -187,7 +187,7 @@ impl Dispatcher {
     fn epoch_bumped(&mut self, outcome: Result<Identity, ClientError>) {
         match outcome {
             Ok(identity) => {
-                tracing::info!(producer = %identity.id, epoch = %identity.epoch, "producer epoch bumped");
+                tracing::debug!(producer = %identity.id, epoch = %identity.epoch, "producer epoch bumped");
                 self.epoch_backoff.reset();
                 self.shared.set_identity(Some(identity));
             }

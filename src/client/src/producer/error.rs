@@ -4,7 +4,7 @@
 use crate::ClientError;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, PartitionId, TopicName};
+use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName};
 use thalweg_proto::ApiError;
 
 /// Why the producer did not accept a record. No part of the record was sent.
@@ -55,6 +55,9 @@ pub enum SendError {
         /// The limit, in bytes.
         limit: usize,
     },
+    /// The delay or the condition is not valid, or the producer's settings do not allow it.
+    #[error("{0}")]
+    Invalid(String),
     /// The producer was closed, or its tasks have ended.
     #[error("the producer is closed")]
     Closed,
@@ -67,6 +70,7 @@ impl SendError {
             SendError::Metadata { source, .. } => source.code(),
             SendError::UnknownPartition { .. } => Some(ErrorCode::UnknownPartition),
             SendError::RecordTooLarge { .. } => Some(ErrorCode::MessageTooLarge),
+            SendError::Invalid(_) => Some(ErrorCode::InvalidRequest),
             SendError::BufferFull { .. } | SendError::MetadataNotReady { .. } | SendError::Closed => None,
         }
     }
@@ -76,9 +80,10 @@ impl SendError {
         match self {
             SendError::BufferFull { .. } | SendError::MetadataNotReady { .. } => true,
             SendError::Metadata { source, .. } => source.retriable(),
-            SendError::UnknownPartition { .. } | SendError::RecordTooLarge { .. } | SendError::Closed => {
-                false
-            }
+            SendError::UnknownPartition { .. }
+            | SendError::RecordTooLarge { .. }
+            | SendError::Invalid(_)
+            | SendError::Closed => false,
         }
     }
 }
@@ -136,6 +141,11 @@ impl DeliveryError {
             }
             _ => self.clone(),
         }
+    }
+
+    /// The offset that the partition's next record gets, if a conditional write has failed with `OFFSET_CONFLICT`.
+    pub fn end_offset(&self) -> Option<Offset> {
+        if let DeliveryError::Refused(error) = self { error.end_offset() } else { None }
     }
 
     /// The broker's error code, if a broker answered.

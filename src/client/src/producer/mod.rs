@@ -9,7 +9,9 @@
 
 mod answers;
 mod batch;
+mod conditional;
 mod config;
+mod delayed;
 mod delivery;
 mod dispatch;
 mod error;
@@ -32,6 +34,7 @@ mod typed;
 mod window;
 
 pub use config::{Acks, ProducerConfig};
+pub use delayed::{Delay, DelayedDelivery, DelayedRecord};
 pub use delivery::Delivery;
 pub use error::{DeliveryError, SendError};
 pub use interceptor::ProducerInterceptor;

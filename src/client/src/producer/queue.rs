@@ -11,7 +11,7 @@ use super::tracker::Tracked;
 use crate::trace::{BatchContext, SendSpan};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use thalweg_core::batch::BatchBuilder;
 use thalweg_core::{PartitionId, Timestamp, TopicName};
@@ -25,6 +25,10 @@ pub(crate) struct PartitionQueue {
     /// Whether no leader was found. Records without a key avoid such partitions.
     leaderless: AtomicBool,
     state: Mutex<QueueState>,
+    /// Whether this is the queue of the partition's delayed records. They have their own batches and sequences.
+    pub(crate) is_delayed: bool,
+    /// That queue, from its first record on.
+    delayed: OnceLock<Arc<PartitionQueue>>,
 }
 
 /// The part of the queue that the lock protects.
@@ -73,6 +77,20 @@ pub(crate) struct QueueClosed(pub(crate) DeliveryError);
 
 impl PartitionQueue {
     pub(crate) fn new(topic: TopicName, partition: PartitionId) -> Arc<PartitionQueue> {
+        PartitionQueue::of_kind(topic, partition, false)
+    }
+
+    /// The queue of the partition's delayed records.
+    pub(crate) fn delayed(&self) -> &Arc<PartitionQueue> {
+        self.delayed.get_or_init(|| PartitionQueue::of_kind(self.topic.clone(), self.partition, true))
+    }
+
+    /// This queue, and that of the delayed records if it exists.
+    pub(crate) fn both(self: &Arc<Self>) -> impl Iterator<Item = &Arc<PartitionQueue>> {
+        std::iter::once(self).chain(self.delayed.get())
+    }
+
+    fn of_kind(topic: TopicName, partition: PartitionId, is_delayed: bool) -> Arc<PartitionQueue> {
         let state = QueueState {
             open: None,
             ready: VecDeque::new(),
@@ -85,6 +103,8 @@ impl PartitionQueue {
             partition,
             leaderless: AtomicBool::new(false),
             state: Mutex::new(state),
+            is_delayed,
+            delayed: OnceLock::new(),
         })
     }
 

@@ -21,7 +21,7 @@ use thalweg_core::{PartitionId, Timestamp};
 use tokio::time::Instant;
 
 /// Why a record cannot be appended to a batch at once.
-enum Obstacle {
+pub(super) enum Obstacle {
     /// The topic's partitions are unknown.
     Topic,
     /// A new batch needs this many bytes of buffer memory.
@@ -57,10 +57,20 @@ impl Producer {
     }
 
     async fn send_record(&self, record: ProducerRecord<'_>) -> Result<Delivery, SendError> {
+        self.send_any(record, None, false).await
+    }
+
+    /// Sends a record to its partition's queue, or with `is_delayed` to the queue of its delayed records.
+    pub(super) async fn send_any(
+        &self,
+        record: ProducerRecord<'_>,
+        mut callback: Option<Callback>,
+        is_delayed: bool,
+    ) -> Result<Delivery, SendError> {
         if self.shared().plain {
-            self.send_plain(record, &mut None, None).await
+            self.send_plain(record, &mut callback, None, is_delayed).await
         } else {
-            self.send_observed(record, None).await
+            self.send_observed(record, callback, is_delayed).await
         }
     }
 
@@ -75,7 +85,7 @@ impl Producer {
         let shared = self.shared();
         if shared.plain {
             return shared
-                .try_append(&record, &mut None, &mut None, None)
+                .try_append(&record, &mut None, &mut None, None, false)
                 .map_err(|why| shared.to_send_error(why, record.topic));
         }
         if shared.config.interceptors.is_empty() {
@@ -94,7 +104,7 @@ impl Producer {
         record: impl Into<ProducerRecord<'a>>,
         callback: impl FnOnce(Result<RecordMetadata, DeliveryError>) + Send + 'static,
     ) -> impl Future<Output = Result<(), SendError>> {
-        self.send_record_with(record.into(), Box::new(callback))
+        self.send_record_with(record.into(), Box::new(|outcome, _| callback(outcome)))
     }
 
     async fn send_record_with(
@@ -102,12 +112,7 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: Callback,
     ) -> Result<(), SendError> {
-        let sent = if self.shared().plain {
-            self.send_plain(record, &mut Some(callback), None).await
-        } else {
-            self.send_observed(record, Some(callback)).await
-        };
-        sent.map(drop)
+        self.send_any(record, Some(callback), false).await.map(drop)
     }
 
     /// Fetches a topic's metadata, so that [`try_send`](Self::try_send) finds it in the cache. Waits at most
@@ -130,12 +135,13 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: &mut Option<Callback>,
         span: Option<&SendSpan>,
+        is_delayed: bool,
     ) -> Result<Delivery, SendError> {
         let shared = self.shared();
-        match shared.try_append(&record, callback, &mut None, span) {
+        match shared.try_append(&record, callback, &mut None, span, is_delayed) {
             Ok(delivery) => Ok(delivery),
             Err(Obstacle::Final(error)) if !matches!(error, SendError::UnknownPartition { .. }) => Err(error),
-            Err(why) => self.send_waiting(record, callback, span, why).await,
+            Err(why) => self.send_waiting(record, callback, span, is_delayed, why).await,
         }
     }
 
@@ -145,6 +151,7 @@ impl Producer {
         record: ProducerRecord<'_>,
         callback: &mut Option<Callback>,
         span: Option<&SendSpan>,
+        is_delayed: bool,
         mut why: Obstacle,
     ) -> Result<Delivery, SendError> {
         let shared = self.shared();
@@ -155,14 +162,7 @@ impl Producer {
         loop {
             match why {
                 Obstacle::Topic => self.prepare(record.topic).await?,
-                Obstacle::Memory(bytes) => {
-                    shared.signal_memory_pressure();
-                    let waited = tokio::select! {
-                        waited = tokio::time::timeout_at(deadline, shared.memory.reserve(bytes)) => waited,
-                        () = shared.closing.cancelled() => return Err(SendError::Closed),
-                    };
-                    reserved = waited.map_err(|_| shared.full(begun.elapsed()))?;
-                }
+                Obstacle::Memory(bytes) => reserved = shared.wait_for_memory(bytes, begun).await?,
                 // The topic may have got more partitions since its metadata was fetched.
                 Obstacle::Final(SendError::UnknownPartition { .. }) if !refreshed => {
                     refreshed = true;
@@ -173,7 +173,7 @@ impl Producer {
                 }
                 why => return Err(shared.to_send_error(why, record.topic)),
             }
-            match shared.try_append(&record, callback, &mut reserved, span) {
+            match shared.try_append(&record, callback, &mut reserved, span, is_delayed) {
                 Ok(delivery) => return Ok(delivery),
                 Err(next) => why = next,
             }
@@ -185,34 +185,51 @@ impl Producer {
         &self,
         record: ProducerRecord<'_>,
         callback: Option<Callback>,
+        is_delayed: bool,
     ) -> Result<Delivery, SendError> {
         let shared = self.shared();
         if shared.config.interceptors.is_empty() {
-            return self.send_traced(record, callback).await;
+            return self.send_traced(record, callback, is_delayed).await;
         }
         let owned = shared.intercept(&record);
         let headers = owned.borrowed_headers();
-        self.send_traced(owned.as_record(&headers), Some(shared.with_interceptors(callback))).await
+        self.send_traced(owned.as_record(&headers), Some(shared.with_interceptors(callback)), is_delayed)
+            .await
     }
 
     async fn send_traced(
         &self,
         record: ProducerRecord<'_>,
         mut callback: Option<Callback>,
+        is_delayed: bool,
     ) -> Result<Delivery, SendError> {
         let shared = self.shared();
         let Some(span) = shared.begin_span(&record) else {
-            return self.send_plain(record, &mut callback, None).await;
+            return self.send_plain(record, &mut callback, None, is_delayed).await;
         };
         let headers = span.headers(&record, shared.config.max_request_size);
         let mut callback = Some(with_span(span.clone(), callback));
         let record = ProducerRecord { headers: &headers, ..record };
-        let sent = self.send_plain(record, &mut callback, Some(&span)).await;
+        let sent = self.send_plain(record, &mut callback, Some(&span), is_delayed).await;
         sent.inspect_err(|error| span.refused(error))
     }
 }
 
 impl Shared {
+    /// Waits for buffer memory, until `max_block` after `begun`.
+    pub(super) async fn wait_for_memory(
+        &self,
+        bytes: usize,
+        begun: Instant,
+    ) -> Result<Option<Reserved>, SendError> {
+        self.signal_memory_pressure();
+        let waited = tokio::select! {
+            waited = tokio::time::timeout_at(begun + self.config.max_block, self.memory.reserve(bytes)) => waited,
+            () = self.closing.cancelled() => return Err(SendError::Closed),
+        };
+        waited.map_err(|_| self.full(begun.elapsed()))
+    }
+
     /// Appends a record to its partition's batch, if this is possible without waiting. `reserved` is memory
     /// for a new batch, if the caller has waited for it.
     #[inline]
@@ -222,6 +239,7 @@ impl Shared {
         callback: &mut Option<Callback>,
         reserved: &mut Option<Reserved>,
         span: Option<&SendSpan>,
+        is_delayed: bool,
     ) -> Result<Delivery, Obstacle> {
         self.topics.with(record.topic, |topic| {
             let topic = topic.ok_or(Obstacle::Topic)?;
@@ -234,6 +252,7 @@ impl Shared {
                     partitions: topic.queues.len(),
                 }));
             };
+            let queue = if is_delayed { queue.delayed() } else { queue };
             let size = HEADER_LEN + record_size_bound(record.key, record.value, record.headers);
             if size > self.config.max_request_size {
                 return Err(too_large(size, self.config.max_request_size));
@@ -295,6 +314,16 @@ impl Shared {
         let batch = BatchState::new(queue.topic.clone(), queue.partition);
         let limit = self.config.effective_batch_size();
         let builder = BatchBuilder::with_buffer(self.config.compression, limit, self.memory.buffer(bytes));
+        self.add_batch(queue, state, (builder, batch, reserved))
+    }
+
+    /// Makes a batch the open one of its queue.
+    pub(super) fn add_batch(
+        self: &Arc<Shared>,
+        queue: &Arc<PartitionQueue>,
+        state: &mut QueueState,
+        (builder, batch, reserved): (BatchBuilder, Arc<BatchState>, Reserved),
+    ) -> Result<(), Obstacle> {
         let tracked = self.tracker.track(&batch);
         state.open(builder, batch, reserved, tracked, Instant::now());
         if matches!(state.owner, LaneOwner::Unused) {
@@ -310,7 +339,7 @@ impl Shared {
 
     /// The record's partition, and whether the sticky partition was used.
     #[inline]
-    fn choose(&self, topic: &TopicQueues, record: &ProducerRecord<'_>) -> (PartitionId, bool) {
+    pub(super) fn choose(&self, topic: &TopicQueues, record: &ProducerRecord<'_>) -> (PartitionId, bool) {
         if let Some(partition) = record.partition {
             return (PartitionId(partition), false);
         }
@@ -326,7 +355,7 @@ impl Shared {
         }
     }
 
-    fn to_send_error(&self, why: Obstacle, topic: &str) -> SendError {
+    pub(super) fn to_send_error(&self, why: Obstacle, topic: &str) -> SendError {
         match why {
             Obstacle::Topic => SendError::MetadataNotReady { topic: topic.to_owned() },
             Obstacle::Memory(_) => {
@@ -342,7 +371,7 @@ impl Shared {
         SendError::BufferFull { buffer_memory: self.config.buffer_memory, waited }
     }
 
-    fn begin_span(&self, record: &ProducerRecord<'_>) -> Option<SendSpan> {
+    pub(super) fn begin_span(&self, record: &ProducerRecord<'_>) -> Option<SendSpan> {
         SendSpan::begin(self.client.tracing(), &self.client.config().client_id, record)
     }
 
@@ -352,13 +381,13 @@ impl Shared {
         mut callback: Option<Callback>,
     ) -> Result<Delivery, SendError> {
         let Some(span) = self.begin_span(record) else {
-            let placed = self.try_append(record, &mut callback, &mut None, None);
+            let placed = self.try_append(record, &mut callback, &mut None, None, false);
             return placed.map_err(|why| self.to_send_error(why, record.topic));
         };
         let headers = span.headers(record, self.config.max_request_size);
         let mut callback = Some(with_span(span.clone(), callback));
         let record = ProducerRecord { headers: &headers, ..*record };
-        let placed = self.try_append(&record, &mut callback, &mut None, Some(&span));
+        let placed = self.try_append(&record, &mut callback, &mut None, Some(&span), false);
         placed.map_err(|why| {
             let error = self.to_send_error(why, record.topic);
             span.refused(&error);
@@ -366,34 +395,34 @@ impl Shared {
         })
     }
 
-    fn intercept(&self, record: &ProducerRecord<'_>) -> OwnedRecord {
+    pub(super) fn intercept(&self, record: &ProducerRecord<'_>) -> OwnedRecord {
         self.config.interceptors.iter().fold(OwnedRecord::from(record), |record, each| each.on_send(record))
     }
 
     /// A callback that calls the interceptors first, and then `callback`.
-    fn with_interceptors(&self, callback: Option<Callback>) -> Callback {
+    pub(super) fn with_interceptors(&self, callback: Option<Callback>) -> Callback {
         let interceptors = self.config.interceptors.clone();
-        Box::new(move |outcome| {
+        Box::new(move |outcome, id| {
             interceptors.iter().for_each(|each| each.on_acknowledgement(&outcome));
             if let Some(callback) = callback {
-                callback(outcome);
+                callback(outcome, id);
             }
         })
     }
 }
 
 /// A callback that ends the record's span first, and then calls `callback`.
-fn with_span(span: SendSpan, callback: Option<Callback>) -> Callback {
-    Box::new(move |outcome| {
+pub(super) fn with_span(span: SendSpan, callback: Option<Callback>) -> Callback {
+    Box::new(move |outcome, id| {
         span.delivered(&outcome);
         if let Some(callback) = callback {
-            callback(outcome);
+            callback(outcome, id);
         }
     })
 }
 
 /// The error for a record whose queue is closed.
-fn closed(topic: &str, partition: PartitionId, why: &DeliveryError) -> SendError {
+pub(super) fn closed(topic: &str, partition: PartitionId, why: &DeliveryError) -> SendError {
     match why {
         // The topic was created again with fewer partitions after this call had chosen one.
         DeliveryError::TopicRecreated { partitions, .. } => SendError::UnknownPartition {
@@ -410,7 +439,7 @@ fn too_large(size: usize, limit: usize) -> Obstacle {
 }
 
 /// The current time. A clock before 1970 counts as 1970.
-fn now() -> Timestamp {
+pub(super) fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     // `as_millis` uses 128-bit arithmetic, which is measurably slower at millions of records a second.
     let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);

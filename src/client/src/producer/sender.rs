@@ -267,7 +267,19 @@ impl Sender {
             {
                 self.lingering.push(Reverse((due, slot)));
             }
-            let Drained::Batch((bytes, trace)) = next else { continue };
+            let Drained::Batch((bytes, trace, expected)) = next else { continue };
+            if (lane.queue.is_delayed || expected.is_some()) && !link.accepts_delays_and_conditions {
+                let error = ApiError::new(
+                    ErrorCode::Unsupported,
+                    "the broker is too old for delays and conditions; upgrade it to 0.10",
+                );
+                lane.window
+                    .take_newest()
+                    .into_iter()
+                    .for_each(|mut batch| batch.fail(DeliveryError::Refused(Arc::new(error.clone()))));
+                self.make_ready(slot);
+                continue;
+            }
             let transactional_id = self.shared.transactional_id.as_deref().unwrap_or_default();
             let names = lane.queue.topic.as_str().len() + transactional_id.len();
             let untraced = bytes.len() + REQUEST_OVERHEAD + names;
@@ -302,6 +314,8 @@ impl Sender {
             message.trace_context = trace;
             if let Some(produce) = &mut message.produce {
                 transactional_id.clone_into(&mut produce.transactional_id);
+                produce.delay = lane.queue.is_delayed.then(Default::default);
+                produce.expected_offset = expected.map(Offset::get);
             }
             // With acks, the check above guarantees room in the queue. Without acks, waiting here is the only
             // backpressure.
@@ -377,6 +391,7 @@ impl Sender {
                 lane.deliver(Written {
                     base_offset: Offset(result.base_offset),
                     append_time: append_time(result.log_append_time_ms),
+                    id_prefix: Some(result.delay_id_prefix).filter(|prefix| !prefix.is_empty()),
                 });
             }
             Err(error) => lane.refused(error, &self.shared),
@@ -393,13 +408,13 @@ impl Sender {
     }
 }
 
-/// Takes a lane's next batch, marks it as in flight and encodes it. Also returns its trace context.
+/// Takes a lane's next batch, marks it as in flight and encodes it. Also returns its trace context and expected offset.
 fn next_batch(
     lane: &mut Lane,
     shared: &Shared,
     ahead: Option<CommitIdentities>,
     now: Instant,
-) -> Drained<(Bytes, Option<TraceContext>)> {
+) -> Drained<(Bytes, Option<TraceContext>, Option<Offset>)> {
     loop {
         let waits_for_answer = !lane.window.is_idle() && !lane.window.may_send(shared.config.max_in_flight);
         // Clear the signal before the check, so that a record that arrives after the check signals again.
@@ -450,7 +465,7 @@ fn next_batch(
             }
         };
         match entry.batch.encode(entry.stamp) {
-            Ok(bytes) => return Drained::Batch((bytes, entry.batch.trace())),
+            Ok(bytes) => return Drained::Batch((bytes, entry.batch.trace(), entry.batch.expected())),
             Err(error) => {
                 let error = ApiError::new(error.code(), error.to_string());
                 if let Some(mut batch) = lane.window.take_newest() {

@@ -92,7 +92,7 @@ impl Topics {
         grown.insert(topic.name.clone(), topic);
         self.all.store(Arc::new(grown));
         self.last.store(None);
-        for queue in gone {
+        for queue in gone.iter().flat_map(|queue| [queue, queue.delayed()]) {
             queue.close(&DeliveryError::TopicRecreated {
                 topic: queue.topic.clone(),
                 partition: queue.partition,
@@ -113,7 +113,7 @@ impl Topics {
     /// Calls `change` for each queue that has records, and tells the queue's task.
     pub(crate) fn signal_waiting(&self, change: fn(&mut QueueState)) {
         for topic in self.all.load().values() {
-            for queue in &topic.queues {
+            for queue in topic.queues.iter().flat_map(PartitionQueue::both) {
                 let mut state = queue.lock();
                 if !state.is_empty() {
                     change(&mut state);
@@ -126,14 +126,14 @@ impl Topics {
     /// Tells the task of each partition to check it.
     pub(crate) fn signal_all(&self) {
         for topic in self.all.load().values() {
-            topic.queues.iter().for_each(|queue| queue.lock().owner.signal());
+            topic.queues.iter().flat_map(PartitionQueue::both).for_each(|queue| queue.lock().owner.signal());
         }
     }
 
     /// Wakes the task of each partition.
     pub(crate) fn wake_all(&self) {
         for topic in self.all.load().values() {
-            topic.queues.iter().for_each(|queue| queue.lock().owner.wake());
+            topic.queues.iter().flat_map(PartitionQueue::both).for_each(|queue| queue.lock().owner.wake());
         }
     }
 }

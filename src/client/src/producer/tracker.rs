@@ -23,6 +23,8 @@ pub(crate) struct Outcomes {
     first_failure: OnceLock<DeliveryError>,
     has_failed: Notify,
     written: OnceLock<(TopicPartition, Offset)>,
+    /// The partition of a delayed record, with [`Offset::NONE`].
+    delayed: OnceLock<(TopicPartition, Offset)>,
     /// Whether the records must not be sent yet, because the previous transaction is being committed.
     is_held: AtomicBool,
 }
@@ -133,6 +135,11 @@ impl Tracked {
         self.outcomes.fail(records, error);
     }
 
+    /// Remembers that a delayed record is stored.
+    pub(crate) fn delayed(&self, at: impl FnOnce() -> TopicPartition) {
+        self.outcomes.delayed.get_or_init(|| (at(), Offset::NONE));
+    }
+
     /// Remembers the position of a written record, unless one is known already.
     pub(crate) fn written(&self, at: impl FnOnce() -> (TopicPartition, Offset)) {
         self.outcomes.written.get_or_init(at);
@@ -164,9 +171,9 @@ impl Outcomes {
         }
     }
 
-    /// The position of one of the written records.
+    /// The position of one of the written records. It has no offset if all are delayed.
     pub(crate) fn written(&self) -> Option<&(TopicPartition, Offset)> {
-        self.written.get()
+        self.written.get().or(self.delayed.get())
     }
 }
 

@@ -267,6 +267,14 @@ impl<B: Item> Window<B> {
         self.identity.take_if(|identity| identity.transactional);
     }
 
+    /// Asks for a new epoch at once, because the last batch was refused and the next one would meet a gap. Its sequences
+    /// are not used again: an earlier attempt may still arrive, and the next batch would pass for its duplicate.
+    pub(crate) fn leave_gap(&mut self) {
+        if self.is_empty() && self.identity.is_some_and(|identity| !identity.transactional) {
+            (self.halted, self.needs_epoch) = (true, true);
+        }
+    }
+
     /// Whether the window needs a new producer epoch to continue.
     pub(crate) fn needs_epoch(&self) -> bool {
         self.needs_epoch

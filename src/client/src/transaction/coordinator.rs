@@ -92,11 +92,15 @@ impl Coordinator {
         };
         // A broker may have repeated this call. If the coordinator has lost the id or has given it to another
         // producer since, it may not know how the transaction ended. Readers can tell.
-        if let Some(code @ (ErrorCode::ProducerFenced | ErrorCode::UnknownTransactionalId)) = error.code()
-            && self.is_committed(written).await.map_err(TransactionError::Undecided)?
-        {
-            let next = self.next_after(code, identity).await.map_err(TransactionError::Undecided)?;
-            return Ok(End { committed: true, next });
+        if let Some(code @ (ErrorCode::ProducerFenced | ErrorCode::UnknownTransactionalId)) = error.code() {
+            // No reader can tell if it has only delayed records.
+            if written.is_some_and(|(_, offset)| *offset == Offset::NONE) {
+                return Err(TransactionError::Undecided(error));
+            }
+            if self.is_committed(written).await.map_err(TransactionError::Undecided)? {
+                let next = self.next_after(code, identity).await.map_err(TransactionError::Undecided)?;
+                return Ok(End { committed: true, next });
+            }
         }
         *maybe_committed = false;
         Err(self.explain(error))
@@ -171,9 +175,11 @@ impl Coordinator {
     }
 
     /// Whether readers of committed records see this record of a transaction. Waits until the transaction has
-    /// ended in the partition. A transaction without records counts as aborted.
+    /// ended in the partition. A transaction without records there counts as aborted.
     async fn is_committed(&self, written: Option<&(TopicPartition, Offset)>) -> Result<bool, ClientError> {
-        let Some(&(ref at, offset)) = written else { return Ok(false) };
+        let Some(&(ref at, offset)) = written.filter(|(_, offset)| *offset != Offset::NONE) else {
+            return Ok(false);
+        };
         let (topic, partition) = (at.topic.as_str(), at.partition);
         let config = self.client.config();
         let mut backoff = Backoff::new(config.retry_backoff, config.retry_backoff_max);

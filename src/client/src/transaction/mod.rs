@@ -20,15 +20,15 @@ pub use error::{AbortReason, TransactionError};
 use crate::consumer::{OffsetsToSend, SentOffsets};
 use crate::producer::{Identity, Outcomes};
 use crate::{
-    Client, ClientError, CommitError, Consumer, Delivery, DeliveryError, OffsetAndMetadata, Producer,
-    ProducerRecord, RecordMetadata, SendError, proto,
+    Client, ClientError, CommitError, Consumer, Delay, DelayedDelivery, DelayedRecord, Delivery,
+    DeliveryError, OffsetAndMetadata, Producer, ProducerRecord, RecordMetadata, SendError, proto,
 };
 use background::BackgroundCommit;
 use coordinator::{Coordinator, End};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::{ErrorCode, PartitionId, TopicName, TopicPartition};
+use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -319,6 +319,39 @@ impl<'a> Transaction<'a> {
             usable?;
             self.accepted(sent.await)
         }
+    }
+
+    /// Sends a record like [`Producer::send_delayed`](crate::Producer::send_delayed). It is delivered only if the
+    /// transaction is committed.
+    pub async fn send_delayed<'r>(
+        &self,
+        record: impl Into<ProducerRecord<'r>>,
+        delay: Delay<'_>,
+    ) -> Result<DelayedDelivery, TransactionError> {
+        self.check_usable()?;
+        self.accepted(self.owner.producer.send_delayed(record, delay).await)
+    }
+
+    /// Sends a record like [`send_delayed`](Self::send_delayed), and calls `callback` with its outcome.
+    pub async fn send_delayed_with<'r>(
+        &self,
+        record: impl Into<ProducerRecord<'r>>,
+        delay: Delay<'_>,
+        callback: impl FnOnce(Result<DelayedRecord, DeliveryError>) + Send + 'static,
+    ) -> Result<(), TransactionError> {
+        self.check_usable()?;
+        self.accepted(self.owner.producer.send_delayed_with(record, delay, callback).await)
+    }
+
+    /// Sends records like [`Producer::send_conditional`](crate::Producer::send_conditional), as a part of the
+    /// transaction. After a conflict the transaction cannot be committed.
+    pub async fn send_conditional<'r>(
+        &self,
+        records: impl IntoIterator<Item = impl Into<ProducerRecord<'r>>>,
+        expected: Offset,
+    ) -> Result<Delivery, TransactionError> {
+        self.check_usable()?;
+        self.accepted(self.owner.producer.send_conditional(records, expected).await)
     }
 
     /// Commits the offsets of all records that the consumer has returned, as a part of the transaction. They

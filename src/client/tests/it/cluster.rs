@@ -218,7 +218,7 @@ impl State {
             duplicate: appended.duplicate,
             ..Default::default()
         };
-        Ok(ProduceResponse { results: vec![result], positions: Vec::new() })
+        Ok(ProduceResponse { delay_ids: Vec::new(), results: vec![result], positions: Vec::new() })
     }
 }
 
@@ -289,6 +289,7 @@ impl ProducerService for Broker {
         tokio::spawn(async move {
             let mut requests = request.into_inner();
             let opened = ProduceStreamOpened {
+                accepts_delays_and_conditions: false,
                 max_in_flight_bytes: 1 << 20,
                 max_request_bytes: 1 << 20,
                 accepts_commits: false,

@@ -134,7 +134,7 @@ pub struct RecordsPosition {
 
 impl<'a> Records<'a> {
     /// Iterates over the records in `body`, which is already decompressed.
-    pub(super) const fn of(header: BatchHeader, body: &'a [u8]) -> Records<'a> {
+    pub const fn of(header: BatchHeader, body: &'a [u8]) -> Records<'a> {
         Records { header, rest: body, next: 0, least_delta: 0 }
     }
 

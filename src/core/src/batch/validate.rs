@@ -2,7 +2,7 @@
 
 use super::header::{HEADER_LEN, TimestampType, check_crc, seal};
 use super::record::take_record;
-use super::{BatchError, BatchHeader, BatchRef};
+use super::{BatchError, BatchHeader, BatchRef, RecordView, Retained};
 use crate::compression::Compression;
 use crate::{ProducerId, Timestamp};
 use bytes::Bytes;
@@ -115,6 +115,21 @@ impl ValidBatch {
     /// The batch, borrowed.
     pub fn as_ref(&self) -> BatchRef<'_> {
         BatchRef { header: self.header, bytes: &self.bytes }
+    }
+
+    /// The batch with only the records for which `keep` is true, as compaction would leave it. It keeps its offsets and
+    /// sequences, also if no record is left.
+    pub fn retained(
+        &self,
+        max_inflated: usize,
+        keep: impl FnMut(&RecordView<'_>) -> bool,
+    ) -> Result<ValidBatch, BatchError> {
+        let bytes = match self.as_ref().retain(None, max_inflated, &mut Vec::new(), keep)? {
+            Retained::All => return Ok(self.clone()),
+            Retained::Some(bytes) => bytes,
+            Retained::None => self.as_ref().emptied(),
+        };
+        Ok(ValidBatch { header: BatchHeader::parse(&bytes)?, bytes })
     }
 
     /// Compresses the records with another codec. Only the length, the codec and the checksum of the batch

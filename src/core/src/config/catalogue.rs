@@ -113,6 +113,18 @@ catalogue! {
     "compression.type" Kind::Choice(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]), None, "producer",
         Word(word) => config { config.compression_type = TopicCompression::from_word(word) },
         "The codec in which batches are stored. \"producer\" keeps the codec of the producer. With any other value, the leader compresses batches again that have another codec.";
+    "delay.header.enable" Kind::Bool, None, "false",
+        Bool(flag) => config { config.delay_header_enable = flag },
+        "Whether Kafka's producers can delay a record with the header thalweg-delay or thalweg-deliver-at. Otherwise these headers have no meaning for them. Thalweg's own API does not need this.";
+    "delay.max.bytes" at_least(0), Bytes, "10737418240",
+        Int(number) => config { config.delay_max_bytes = number as u64 },
+        "The most bytes of delayed records that may wait for one partition. A record counts without compression, and with about 90 bytes more.";
+    "delay.max.rate" at_least(1), Records, "50000",
+        Int(number) => config { config.delay_max_rate = number as u64 },
+        "The most delayed records that one partition gets in a second, for example after an outage.";
+    "delay.max.records" at_least(0), Records, "10000000",
+        Int(number) => config { config.delay_max_records = number as u64 },
+        "The most delayed records that may wait for one partition. 0 refuses all.";
     "delete.retention.ms" at_least(0), Milliseconds, "86400000",
         Int(number) => config { config.delete_retention_ms = number },
         "How long a compacted log keeps the tombstone of a deleted key (a record without a value) after the compaction, so that readers can see it.";

@@ -20,7 +20,7 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
-use crate::metadata::features::{KAFKA_VALUES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL};
+use crate::metadata::features::{DELAYS_LEVEL, KAFKA_VALUES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL};
 use crate::metadata::limits::MAX_REPLICATION_FACTOR;
 use std::collections::BTreeMap;
 
@@ -146,6 +146,14 @@ pub struct TopicConfig {
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type`. Default: the codec of the producer.
     pub compression_type: TopicCompression,
+    /// `delay.header.enable`. Default false.
+    pub delay_header_enable: bool,
+    /// `delay.max.bytes`. Default 10 GiB.
+    pub delay_max_bytes: u64,
+    /// `delay.max.rate`. Default 50,000 records a second.
+    pub delay_max_rate: u64,
+    /// `delay.max.records`. Default 10,000,000.
+    pub delay_max_records: u64,
     /// `delete.retention.ms`. Default one day.
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`. Default one minute.
@@ -219,6 +227,10 @@ impl Default for TopicConfig {
         TopicConfig {
             cleanup_policy: CleanupPolicy::default(),
             compression_type: TopicCompression::Producer,
+            delay_header_enable: false,
+            delay_max_bytes: 10 << 30,
+            delay_max_rate: 50_000,
+            delay_max_records: 10_000_000,
             delete_retention_ms: DAY_MS,
             file_delete_delay_ms: MINUTE_MS,
             flush_messages: None,
@@ -340,6 +352,7 @@ pub fn level_of(key: &str, value: &str) -> u16 {
 pub fn level_of_key(key: &str) -> u16 {
     match key {
         "remote.max.lag.ms" => TIER_LEVEL,
+        _ if key.starts_with("delay.") => DELAYS_LEVEL,
         _ if key.ends_with(".validation") => VALIDATION_LEVEL,
         _ if key.starts_with("remote.") || key.starts_with("local.") => KAFKA_VALUES_LEVEL,
         _ if WITHOUT_EFFECT.iter().any(|one| one.name == key) => KAFKA_VALUES_LEVEL,

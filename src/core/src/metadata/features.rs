@@ -73,6 +73,9 @@ pub const SCHEMAS_LEVEL: u16 = 16;
 /// dead-letter topic also if access control is not required.
 pub const VALIDATION_LEVEL: u16 = 17;
 
+/// The first feature level with delayed records and conditional writes.
+pub const DELAYS_LEVEL: u16 = 18;
+
 /// What each level adds to the one before, starting with level 1.
 pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "all features of 0.1.0 before levels could be raised",
@@ -93,6 +96,7 @@ pub const LEVEL_DESCRIPTIONS: [&str; FEATURE_LEVEL as usize] = [
     "topics can be read as queues",
     "the schema registry, and access rules for its subjects",
     "records are validated against schemas; a dead-letter topic needs its rights as soon as access control is required",
+    "records can be delayed, and a write can expect an offset",
 ];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

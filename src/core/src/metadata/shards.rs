@@ -25,8 +25,11 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The internal topic with the schema registry. It has one partition.
 pub const SCHEMAS_TOPIC: &str = "__schemas";
 
-/// The settings of [`SCHEMAS_TOPIC`] that cannot be changed. With other values, it could lose an id and give it again.
-pub const SCHEMAS_TOPIC_SETTINGS: [(&str, &str); 4] = [
+/// The internal topic with the delayed records. The leaders of its partitions serve it, and no coordinator.
+pub const DELAYED_TOPIC: &str = "__delayed";
+
+/// The settings of [`SCHEMAS_TOPIC`] and [`DELAYED_TOPIC`] that cannot be changed. With other values, they could lose records.
+pub const FIXED_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("max.message.bytes", "8388608"),
     ("unclean.leader.election.enable", "false"),
@@ -37,9 +40,12 @@ pub const SCHEMAS_TOPIC_SETTINGS: [(&str, &str); 4] = [
 /// first.
 pub const SHARDED_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC];
 
+/// All internal topics.
+pub const INTERNAL_TOPICS: [&str; 4] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC, DELAYED_TOPIC];
+
 /// Whether the name is reserved for an internal topic. Users cannot create such a topic.
 pub fn is_reserved(topic: &str) -> bool {
-    SHARDED_TOPICS.contains(&topic)
+    INTERNAL_TOPICS.contains(&topic)
 }
 
 /// A coordinator as described in the metadata.

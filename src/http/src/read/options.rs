@@ -3,7 +3,7 @@
 use super::output::{END_ID, Format};
 use super::position;
 use crate::error::HttpError;
-use crate::query::Query;
+use crate::query::{Query, parse_time};
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -101,12 +101,7 @@ fn start(text: &str) -> Option<v1::TailRequest> {
         ("latest", _) => Some(at(TailStart::Latest)),
         (_, Ok(offset)) => Some(v1::TailRequest { offset, ..at(TailStart::Offset) }),
         _ => at_position(text).or_else(|| {
-            // The plus of a time zone becomes a space in a URL.
-            let parse = |text: &str| text.parse::<jiff::Timestamp>().ok();
-            let with_plus =
-                || text.rsplit_once(' ').and_then(|(time, zone)| parse(&format!("{time}+{zone}")));
-            let timestamp_ms = parse(text).or_else(with_plus)?.as_millisecond();
-            Some(v1::TailRequest { timestamp_ms, ..at(TailStart::Timestamp) })
+            Some(v1::TailRequest { timestamp_ms: parse_time(text)?, ..at(TailStart::Timestamp) })
         }),
     }
 }

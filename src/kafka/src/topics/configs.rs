@@ -103,6 +103,7 @@ pub(super) fn described(set: &Overrides) -> Vec<DescribeConfigsResourceResult> {
     let is_unknown_to_kafka = |name: &str| {
         matches!(name, "write.caching" | "remote.max.lag.ms")
             || name.ends_with(".validation")
+            || name.starts_with("delay.")
             || OF_KAFKA_3.contains(&name)
     };
     let keys = keys.filter(|key| set.contains_key(key.name) || !is_unknown_to_kafka(key.name));

@@ -7,7 +7,7 @@ use super::{Appender, Lifecycle, Log, LogMode};
 use crate::config::LogConfig;
 use crate::error::{self, AppendError, StorageError};
 use crate::producer_state::{
-    EndedTransaction, ProducerBatch, SequenceCheck, SequenceRules, SharedEpochRules,
+    EndedTransaction, ProducerBatch, SequenceCheck, SequenceError, SequenceRules, SharedEpochRules,
 };
 use crate::segment::{Scanned, Segment};
 use std::io::IoSlice;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
 use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Moment, Offset, Timestamp};
+use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// With write caching, a log is synced in the background after this many bytes. A disk that gets gigabytes at
 /// once answers nothing else for seconds, and appends need it now and then.
@@ -49,6 +49,18 @@ pub(super) struct Incoming {
     pub written: Timestamp,
 }
 
+impl Appender {
+    fn check_producer(
+        &self,
+        header: &BatchHeader,
+        rules: SequenceRules,
+    ) -> Result<SequenceCheck, SequenceError> {
+        // A new batch without records has had delayed ones. It is checked like the batch that its producer sent.
+        let batch = ProducerBatch { transactional: header.attributes.is_transactional(), ..header.into() };
+        self.producers.check_with(&batch, rules, self.led_from)
+    }
+}
+
 impl Log {
     /// Appends a batch as the leader of the partition. Sets the offsets, the leader epoch and, with
     /// LogAppendTime, the wall-clock time.
@@ -62,14 +74,16 @@ impl Log {
         epoch: LeaderEpoch,
         now: impl Into<Moment>,
     ) -> Result<Appended, AppendError> {
-        self.append_with(batch, SequenceRules::FromZero, epoch, now.into())
+        self.append_with(batch, SequenceRules::FromZero, None, epoch, now.into())
     }
 
-    /// Like [`Log::append_as_leader`]. The `rules` say how its sequence is checked.
+    /// Like [`Log::append_as_leader`]. The `rules` say how its sequence is checked. With `end`, a batch that is no
+    /// duplicate is refused unless the log ends there.
     pub fn append_with(
         &self,
         batch: &ValidBatch,
         rules: SequenceRules,
+        end: Option<Offset>,
         epoch: LeaderEpoch,
         Moment { wall, steady: now }: Moment,
     ) -> Result<Appended, AppendError> {
@@ -85,7 +99,7 @@ impl Log {
         };
         let log_start_offset = self.log_start_offset();
         if let SequenceCheck::Duplicate { base_offset, last_offset, timestamp } =
-            appender.producers.check_with(&ProducerBatch::from(header), rules, appender.led_from)?
+            appender.check_producer(header, rules)?
         {
             let log_append_time =
                 if log_append_time == Timestamp::NONE { log_append_time } else { timestamp };
@@ -97,6 +111,9 @@ impl Log {
                 duplicate: true,
             });
         }
+        if end.is_some_and(|end| end != base) {
+            return Err(AppendError::EndsElsewhere { end: base });
+        }
         let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now)?;
         if let SequenceRules::SharedEpoch(SharedEpochRules { confirmed_after: Some(number), .. }) = rules {
             appender.producers.note_earlier_markers(header.producer_id, number);
@@ -107,6 +124,18 @@ impl Log {
         }
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         Ok(Appended { base_offset, last_offset, log_append_time, log_start_offset, duplicate: false })
+    }
+
+    /// Checks the producer of a batch as an append would, and returns whether the log has the batch already.
+    pub fn is_duplicate(&self, header: &BatchHeader, rules: SequenceRules) -> Result<bool, AppendError> {
+        Ok(self.appender().check_producer(header, rules)? != SequenceCheck::Accept)
+    }
+
+    /// The sequence with which the producer's next batch in this epoch begins.
+    pub fn next_sequence(&self, id: ProducerId, epoch: ProducerEpoch) -> Sequence {
+        let appender = self.appender();
+        let entry = appender.producers.get(id).filter(|entry| entry.producer_epoch == epoch);
+        entry.and_then(|entry| entry.last_sequence()).map_or(Sequence(0), |last| last.advance(1))
     }
 
     /// The offset that a leader gives to its next batch, whose last offset is `delta` higher. An error means

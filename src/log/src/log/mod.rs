@@ -14,6 +14,7 @@
 mod aborts;
 mod append;
 mod clean;
+mod condition;
 mod cut;
 mod damage;
 mod detached;

@@ -6,6 +6,7 @@ pub mod divergence;
 pub(crate) mod remote;
 
 pub use batches::Batches;
+pub use thalweg_log::ReadBound;
 
 use crate::errors;
 use crate::replicas::Partition;
@@ -13,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use thalweg_core::Offset;
 use thalweg_core::stored_read::Ends;
-use thalweg_log::{ReadBound, ReadError};
+use thalweg_log::ReadError;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
 use tokio::sync::oneshot;

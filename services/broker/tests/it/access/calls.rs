@@ -372,6 +372,12 @@ pub fn all(name: &str) -> Vec<Call> {
             v1::DescribeSubjectRequest { subject: name() },
         ));
     }
+    let topic = || v1::DescribeDelaysRequest { topic: name() };
+    for (method, right) in
+        [("DescribeDelays", Describe), ("ListDelayedRecords", Read), ("CancelDelayedRecords", Write)]
+    {
+        calls.push(call("DelayService", method, &[(right, Topic)], topic()));
+    }
     calls.push(call("SchemaService", "GetSchema", &[], empty()));
     calls.push(call("SchemaService", "DecodeRecords", &[], empty()));
     let alter = &[(Alter, Cluster)];

@@ -217,6 +217,13 @@ impl ControllerService for FakeController {
         unsupported()
     }
 
+    async fn create_delayed_topic(
+        &self,
+        _: Request<internal::CreateDelayedTopicRequest>,
+    ) -> Result<Response<internal::CreateDelayedTopicResponse>, Status> {
+        unsupported()
+    }
+
     async fn change_access(
         &self,
         _: Request<internal::ChangeAccessRequest>,

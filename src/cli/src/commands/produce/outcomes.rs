@@ -5,7 +5,7 @@ use crate::error::CliError;
 use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use thalweg_client::{DeliveryError, RecordMetadata};
+use thalweg_client::{DelayedRecord, DeliveryError, Offset, PartitionId, RecordMetadata};
 use thalweg_core::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -41,9 +41,9 @@ pub fn reason(error: &DeliveryError) -> String {
 
 impl Results {
     /// Counts one record, which was read at `place`.
-    pub fn record(&self, outcome: Result<RecordMetadata, DeliveryError>, place: Option<LineLocation>) {
+    pub fn record(&self, outcome: Result<(), DeliveryError>, place: Option<LineLocation>) {
         match outcome {
-            Ok(_) => {
+            Ok(()) => {
                 self.delivered.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
@@ -91,8 +91,22 @@ struct Line {
     _ticket: OwnedSemaphorePermit,
 }
 
+/// What has become of a record.
+pub enum Acknowledged {
+    /// It has this position.
+    At(PartitionId, Offset),
+    /// It waits.
+    Delayed(DelayedRecord),
+}
+
+impl From<RecordMetadata> for Acknowledged {
+    fn from(metadata: RecordMetadata) -> Acknowledged {
+        Acknowledged::At(metadata.partition, metadata.offset)
+    }
+}
+
 enum LineContent {
-    Record { partition: i32, offset: i64 },
+    Record(Acknowledged),
     Committed { records: u64 },
 }
 
@@ -103,10 +117,9 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// Prints the position of a record.
-    pub fn print(self, metadata: &RecordMetadata) {
-        let (partition, offset) = (metadata.partition.get(), metadata.offset.get());
-        self.send(LineContent::Record { partition, offset });
+    /// Prints the position or the id of a record.
+    pub fn print(self, acknowledged: Acknowledged) {
+        self.send(LineContent::Record(acknowledged));
     }
 
     /// Prints that a transaction with this number of records is committed.
@@ -155,7 +168,14 @@ fn print_all(mut lines: mpsc::UnboundedReceiver<Line>) -> io::Result<()> {
     while let Some(mut next) = lines.blocking_recv() {
         loop {
             match next.content {
-                LineContent::Record { partition, offset } => {
+                LineContent::Record(Acknowledged::Delayed(record)) => {
+                    writeln!(
+                        out,
+                        "{}",
+                        serde_json::json!({"partition": record.partition.get(), "delay_id": record.id})
+                    )?;
+                }
+                LineContent::Record(Acknowledged::At(partition, offset)) => {
                     writeln!(out, "{{\"partition\":{partition},\"offset\":{offset}}}")?;
                 }
                 LineContent::Committed { records } => {

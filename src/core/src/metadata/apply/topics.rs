@@ -12,7 +12,7 @@ use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::metadata::limits::{
     MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, MAX_TOPICS_TO_PURGE, sizes_at,
 };
-use crate::metadata::shards::{SCHEMAS_TOPIC, SCHEMAS_TOPIC_SETTINGS};
+use crate::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC};
 use crate::{ErrorCode, MetadataVersion, TopicId};
 use std::sync::Arc;
 
@@ -106,12 +106,12 @@ pub(super) fn alter_config(
         return Ok(done);
     }
     if before.internal
-        && before.name.as_str() == SCHEMAS_TOPIC
+        && [SCHEMAS_TOPIC, DELAYED_TOPIC].contains(&before.name.as_str())
         && let Some((key, _)) =
-            SCHEMAS_TOPIC_SETTINGS.iter().find(|(key, _)| overrides.get(*key) != before.overrides.get(*key))
+            FIXED_SETTINGS.iter().find(|(key, _)| overrides.get(*key) != before.overrides.get(*key))
     {
-        let message =
-            format!("{key} of {SCHEMAS_TOPIC} cannot be changed, because the registry could lose schemas");
+        let lost = if before.name.as_str() == SCHEMAS_TOPIC { "schemas" } else { "delayed records" };
+        let message = format!("{key} of {} cannot be changed, because it could lose {lost}", before.name);
         return Err(Refusal::field(ErrorCode::PolicyViolation, "set", message));
     }
     let is_in_store =

@@ -140,6 +140,7 @@ pub fn of_append(error: &AppendError) -> Failure {
         // Another epoch has begun. An assignment for it will follow.
         AppendError::Fenced(_) | AppendError::StaleEpoch { .. } => Failure::Final,
         AppendError::Producer(_)
+        | AppendError::EndsElsewhere { .. }
         | AppendError::LargerThanSegment { .. }
         | AppendError::NotContinuous { .. }
         | AppendError::MissedDeletes

@@ -219,7 +219,7 @@ fn start_in_store(partition: &Partition, offset: Offset, last_epoch: LeaderEpoch
             ErrorCode::OffsetNotAvailable,
             "the leader is looking for its old records in the object store",
         );
-        return (offset < local_start).then(|| Reason::Error(wait.to_proto()));
+        return (offset < local_start).then(|| Reason::Error(wait.to_proto().into()));
     }
     let must_start = if last_epoch < LeaderEpoch(0) {
         offset < tier.end
@@ -248,5 +248,5 @@ pub fn out_of_range(partition: &Partition, requested: Offset) -> Reason {
 
 /// The answer that ends a slot with an error.
 pub fn refused(error: &ApiError) -> FollowAnswer {
-    FollowAnswer::End(Reason::Error(error.to_proto()))
+    FollowAnswer::End(Reason::Error(error.to_proto().into()))
 }

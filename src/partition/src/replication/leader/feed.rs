@@ -452,7 +452,7 @@ impl Followed {
                 let tp = partition.topic_partition();
                 tracing::error!(partition = %tp, %error, "cannot read records for a follower");
                 let high_watermark = partition.log().high_watermark();
-                Reason::Error(errors::of_read(&error, high_watermark).to_proto())
+                Reason::Error(errors::of_read(&error, high_watermark).to_proto().into())
             }
         })
     }
@@ -480,7 +480,7 @@ impl Followed {
 pub fn must_follow_again() -> Reason {
     let text =
         "this broker no longer leads the partition in that epoch, or the follower was removed as a replica";
-    Reason::Error(ApiError::new(ErrorCode::NotLeader, text).to_proto())
+    Reason::Error(ApiError::new(ErrorCode::NotLeader, text).to_proto().into())
 }
 
 fn ended(slot: u32, reason: Reason) -> FollowerMessage {

@@ -172,7 +172,7 @@ impl Inbound<'_> {
         let now = Instant::now();
         for WaitingPartition { wanted, until, error } in std::mem::take(&mut self.waiting) {
             if now >= until {
-                self.stream.command(FeedCommand::End(wanted.slot, Reason::Error(error.to_proto())));
+                self.stream.command(FeedCommand::End(wanted.slot, Reason::Error(error.to_proto().into())));
             } else {
                 self.follow(wanted, until);
             }

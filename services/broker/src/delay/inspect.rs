@@ -1,0 +1,244 @@
+//! Counts, lists and cancels the records of a shard that this broker leads.
+
+use super::Delays;
+use super::shard::{LedShard, StoredRecord};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use thalweg_core::delay::stored::Change;
+use thalweg_core::delay::{Place, Shard, Target, TimeRange, Waiting};
+use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_proto::internal::v1::{
+    CancelInShardRequest, CancelInShardResponse, DescribeShardRequest, DescribeShardResponse,
+    ListShardRequest, ListShardResponse,
+};
+use thalweg_proto::{ApiError, v1};
+use tokio::time::Instant;
+use tonic_prost::prost::Message as _;
+
+/// The size at which a list ends, in bytes.
+pub(super) const MAX_LIST_BYTES: usize = 1 << 20;
+/// The most records that one batch cancels.
+const CANCELLED_AT_ONCE: usize = 5_000;
+/// Stands for no partition.
+const NOWHERE: Target = Target { topic_id: TopicId([0; 16]), partition: PartitionId(-1) };
+
+/// The topic that records wait for. `None` if they are undeliverable.
+pub(super) fn topic_of<'a>(
+    image: &'a MetadataImage,
+    target: Target,
+    waiting: &Waiting,
+) -> Option<&'a Arc<TopicImage>> {
+    image
+        .topic(waiting.topic.as_str())
+        .filter(|topic| topic.id == target.topic_id && topic.partition(target.partition).is_some())
+}
+
+/// The records for a topic, or for one of its partitions. Deleted topics with its name count too.
+fn of_topic<'a>(
+    state: &'a Shard,
+    topic: &'a str,
+    partition: Option<i32>,
+) -> impl Iterator<Item = (Target, &'a Waiting)> {
+    state.partitions().filter(move |(target, waiting)| {
+        waiting.topic.as_str() == topic
+            && partition.is_none_or(|partition| partition == target.partition.get())
+    })
+}
+
+/// Adds up counts with the same topic.
+pub(super) fn sum(counts: impl IntoIterator<Item = v1::TopicDelays>) -> Vec<v1::TopicDelays> {
+    let mut sums = BTreeMap::<String, v1::TopicDelays>::new();
+    for one in counts {
+        let Some(sum) = sums.get_mut(&one.topic) else {
+            sums.insert(one.topic.clone(), one);
+            continue;
+        };
+        sum.records += one.records;
+        sum.bytes += one.bytes;
+        sum.undeliverable_records += one.undeliverable_records;
+        sum.lateness_ms = sum.lateness_ms.max(one.lateness_ms);
+        sum.next_due_ms = sum.next_due_ms.into_iter().chain(one.next_due_ms).min();
+    }
+    sums.into_values().collect()
+}
+
+/// Counts the records of a topic, or of all if its name is empty.
+pub(super) fn count(
+    state: &Shard,
+    image: &MetadataImage,
+    now: TimeRange,
+    topic: &str,
+) -> Vec<v1::TopicDelays> {
+    let wanted =
+        state.partitions().filter(|(_, waiting)| topic.is_empty() || waiting.topic.as_str() == topic);
+    sum(wanted.map(|(target, waiting)| {
+        let is_deliverable = topic_of(image, target, waiting).is_some();
+        let next = waiting.next().filter(|_| is_deliverable);
+        v1::TopicDelays {
+            topic: waiting.topic.to_string(),
+            records: waiting.records(),
+            bytes: waiting.bytes(),
+            next_due_ms: next.map(|next| next.due.as_millis()),
+            // By the latest clock, because one that is behind holds records back.
+            lateness_ms: next
+                .and_then(|next| now.latest.millis_since(waiting.late_from(next)).try_into().ok())
+                .unwrap_or(0),
+            undeliverable_records: if is_deliverable { 0 } else { waiting.records() },
+        }
+    }))
+}
+
+/// Serves DescribeShard.
+pub async fn describe(
+    delays: &Arc<Delays>,
+    request: DescribeShardRequest,
+) -> Result<DescribeShardResponse, ApiError> {
+    let shard = delays.shard(request.shard)?;
+    let state = shard.state().await?;
+    Ok(DescribeShardResponse {
+        topics: count(&state, &delays.engine.metadata.image(), shard.now()?, &request.topic),
+    })
+}
+
+/// Serves ListShard.
+pub async fn list(delays: &Arc<Delays>, request: ListShardRequest) -> Result<ListShardResponse, ApiError> {
+    let (shard, wanted) = (delays.shard(request.shard)?, request.wanted.unwrap_or_default());
+    let (from, limit) = (
+        Place { due: Timestamp(request.from_due_ms), offset: Offset(request.from_offset) },
+        wanted.limit as usize,
+    );
+    let mut places = Vec::new();
+    for (target, waiting) in of_topic(&*shard.state().await?, &wanted.topic, wanted.partition) {
+        let undeliverable = topic_of(&delays.engine.metadata.image(), target, waiting).is_none();
+        let is_listed = |place: &Place| *place >= from && waiting.is_committed(*place);
+        let found = match wanted.id.is_empty() {
+            true => Vec::from_iter(waiting.from(from).filter(is_listed).take(limit + 1)),
+            false => Vec::from_iter(
+                waiting.candidates(std::slice::from_ref(&wanted.id)).into_iter().filter(is_listed),
+            ),
+        };
+        places.extend(found.into_iter().map(|place| (place, target.partition, undeliverable)));
+    }
+    places.sort_unstable();
+    let (mut reader, mut answer, mut bytes) = (shard.reader(), ListShardResponse::default(), 0);
+    for (place, partition, undeliverable) in places {
+        if answer.records.len() == limit || bytes >= MAX_LIST_BYTES {
+            answer.has_more = true;
+            break;
+        }
+        if let Some(found) =
+            reader.read(place).await?.filter(|found| wanted.id.is_empty() || found.message.id == wanted.id)
+        {
+            let record =
+                v1::DelayedRecord { partition: partition.get(), undeliverable, ..to_proto(place, &found) };
+            bytes += record.encoded_len();
+            answer.records.push(record);
+        }
+    }
+    Ok(answer)
+}
+
+fn to_proto(place: Place, StoredRecord { message, headers, stored }: &StoredRecord<'_>) -> v1::DelayedRecord {
+    let record = v1::Record {
+        key: message.key.map(Bytes::copy_from_slice),
+        value: message.value.map(Bytes::copy_from_slice),
+        headers: headers
+            .iter()
+            .map(|header| v1::Header::new(header.key, header.value.map(Bytes::copy_from_slice)))
+            .collect(),
+        timestamp_ms: Some(message.timestamp.as_millis()),
+        offset: place.offset.get(),
+        timestamp_type: v1::TimestampType::CreateTime as i32,
+    };
+    v1::DelayedRecord {
+        id: message.id.to_owned(),
+        due_ms: place.due.as_millis(),
+        stored_ms: stored.as_millis(),
+        record: Some(record),
+        ..Default::default()
+    }
+}
+
+/// Serves CancelInShard.
+pub async fn cancel(
+    delays: &Arc<Delays>,
+    request: CancelInShardRequest,
+    until: Instant,
+) -> Result<CancelInShardResponse, ApiError> {
+    let (shard, wanted) = (delays.shard(request.shard)?, request.wanted.unwrap_or_default());
+    // A broker whose metadata lacks a new topic would take its records for undeliverable.
+    if wanted.undeliverable && !delays.transactions.local.wait_for_current_metadata().await {
+        let message = "the controllers do not confirm which topics exist; retry";
+        return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+    }
+    let mut chosen = Vec::new();
+    for (target, waiting) in of_topic(&*shard.state().await?, &wanted.topic, wanted.partition) {
+        let undeliverable = topic_of(&delays.engine.metadata.image(), target, waiting).is_none();
+        let places = match wanted.all || (wanted.undeliverable && undeliverable) {
+            true => Vec::from_iter(waiting.from(Place::FIRST)),
+            false => waiting.candidates(&wanted.ids),
+        };
+        chosen.push((target, places));
+    }
+    let ids = BTreeSet::from_iter(wanted.ids.iter().map(String::as_str));
+    let (mut reader, mut counts) = (shard.reader(), v1::CancelDelayedRecordsResponse::default());
+    for (target, mut places) in chosen {
+        places.sort_unstable_by_key(|place| place.offset);
+        for some in places.chunks(CANCELLED_AT_ONCE) {
+            let mut matching = Vec::new();
+            for place in some {
+                if ids.is_empty()
+                    || reader.read(*place).await?.is_some_and(|found| ids.contains(found.message.id))
+                {
+                    matching.push(*place);
+                }
+            }
+            remove(delays, &shard, (target, matching), wanted.undeliverable, &mut counts).await?;
+            tokio::task::yield_now().await;
+        }
+    }
+    if counts.cancelled == 0 {
+        // A former leader does not know all records. It cannot commit a change, even one that changes nothing.
+        let _state = shard.state().await?;
+        shard.change([(NOWHERE, Change::Producer(ProducerId::NONE, None))])?;
+    }
+    shard.committed(until).await?;
+    Ok(CancelInShardResponse { counts: Some(counts) })
+}
+
+/// Appends tombstones for those of the records that still wait, and whose delivery has not begun. With `is_gone`, their
+/// topic is deleted, so a delivery would never end.
+async fn remove(
+    delays: &Delays,
+    shard: &LedShard,
+    (target, mut places): (Target, Vec<Place>),
+    is_gone: bool,
+    counts: &mut v1::CancelDelayedRecordsResponse,
+) -> Result<(), ApiError> {
+    let state = shard.state().await?;
+    let Some(waiting) = state.waiting(target) else { return Ok(()) };
+    places.retain(|place| waiting.contains(*place));
+    let is_late = |place: &Place| waiting.is_being_delivered(*place) && !planted(Bug::CancelTooLate);
+    let late = places.iter().filter(|place| is_late(place)).count();
+    let cancelled = (places.len() - late) as u64;
+    places.retain(|place| is_gone || !is_late(place));
+    if !places.is_empty() {
+        let ended = (places.len() as u64 == waiting.records() && waiting.delivery.is_some())
+            .then_some(Change::Delivery(None));
+        shard.change(
+            places
+                .iter()
+                .map(|place| Change::Waiting(*place, None))
+                .chain(ended)
+                .map(|change| (target, change)),
+        )?;
+    }
+    counts.cancelled += cancelled;
+    counts.too_late += late as u64;
+    delays.cancelled.fetch_add(cancelled, Ordering::Relaxed);
+    Ok(())
+}

@@ -1,0 +1,72 @@
+//! `DelayShardService`: the calls between brokers for delayed records.
+
+use super::deadline;
+use crate::byte_budget::{ByteBudget, Charge};
+use crate::delay::{Delays, append_due, inspect, store};
+use crate::produce::request::DEFAULT_TIMEOUT;
+use std::sync::Arc;
+use thalweg_core::ErrorCode;
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardService;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+pub struct DelayShard {
+    pub delays: Arc<Delays>,
+    /// The memory of writes that wait for their acknowledgement.
+    pub in_flight: Arc<ByteBudget>,
+}
+
+impl DelayShard {
+    fn charge(&self, batch: &[u8]) -> Result<Charge, ApiError> {
+        let message = "the memory limit for unacknowledged records is reached; retry after a pause";
+        self.in_flight.try_charge(batch.len()).ok_or_else(|| ApiError::new(ErrorCode::Throttled, message))
+    }
+}
+
+fn until<T>(request: &Request<T>) -> Instant {
+    deadline(request.extensions()).unwrap_or_else(|| Instant::now() + DEFAULT_TIMEOUT)
+}
+
+#[tonic::async_trait]
+impl DelayShardService for DelayShard {
+    async fn store_delayed(
+        &self,
+        request: Request<internal::StoreDelayedRequest>,
+    ) -> Result<Response<internal::StoreDelayedResponse>, Status> {
+        let (until, _charge) = (until(&request), self.charge(&request.get_ref().batch)?);
+        Ok(Response::new(store::store_here(&self.delays, request.into_inner(), until).await?))
+    }
+
+    async fn describe_shard(
+        &self,
+        request: Request<internal::DescribeShardRequest>,
+    ) -> Result<Response<internal::DescribeShardResponse>, Status> {
+        Ok(Response::new(inspect::describe(&self.delays, request.into_inner()).await?))
+    }
+
+    async fn list_shard(
+        &self,
+        request: Request<internal::ListShardRequest>,
+    ) -> Result<Response<internal::ListShardResponse>, Status> {
+        Ok(Response::new(inspect::list(&self.delays, request.into_inner()).await?))
+    }
+
+    async fn cancel_in_shard(
+        &self,
+        request: Request<internal::CancelInShardRequest>,
+    ) -> Result<Response<internal::CancelInShardResponse>, Status> {
+        let until = until(&request);
+        Ok(Response::new(inspect::cancel(&self.delays, request.into_inner(), until).await?))
+    }
+
+    async fn append_due(
+        &self,
+        request: Request<internal::AppendDueRequest>,
+    ) -> Result<Response<internal::AppendDueResponse>, Status> {
+        // It is not refused, so that producers cannot hold due records back. Each shard has only a few deliveries.
+        let (until, _charge) = (until(&request), self.in_flight.charge(request.get_ref().batch.len()));
+        Ok(Response::new(append_due(&self.delays, request.into_inner(), until).await?))
+    }
+}

@@ -1,0 +1,46 @@
+//! The metrics of delayed records, for the shards that this broker leads.
+
+use crate::delay::Delays;
+use std::sync::atomic::Ordering;
+use thalweg_runtime::observe::{Family, Samples};
+
+pub(super) static RECORDS: Family = Family::gauge(
+    "thalweg_delayed_records",
+    "Delayed records that wait in the shards that this broker leads.",
+    &["topic"],
+);
+pub(super) static BYTES: Family =
+    Family::gauge("thalweg_delayed_bytes", "About the size of these records, without replicas.", &["topic"]);
+pub(super) static UNDELIVERABLE: Family = Family::gauge(
+    "thalweg_delayed_undeliverable_records",
+    "Those of these records whose topic is deleted. They stay until they are cancelled.",
+    &["topic"],
+);
+pub(super) static LATENESS: Family = Family::gauge(
+    "thalweg_delayed_lateness_seconds",
+    "The longest time for which one of these records has been due without being appended.",
+    &["topic"],
+);
+pub(super) static DELIVERED: Family = Family::counter(
+    "thalweg_delayed_delivered_records_total",
+    "Delayed records that this broker's shards have delivered.",
+    &[],
+);
+pub(super) static CANCELLED: Family = Family::counter(
+    "thalweg_delayed_cancelled_records_total",
+    "Delayed records that were cancelled in this broker's shards.",
+    &[],
+);
+
+/// Reports all of them.
+pub(super) fn report(delays: &Delays, samples: &mut Samples<'_>) {
+    for counts in delays.recent_counts() {
+        let topic = &[counts.topic.as_str()];
+        samples.count(&RECORDS, topic, counts.records);
+        samples.count(&BYTES, topic, counts.bytes);
+        samples.count(&UNDELIVERABLE, topic, counts.undeliverable_records);
+        samples.number(&LATENESS, topic, counts.lateness_ms as f64 / 1e3);
+    }
+    samples.count(&DELIVERED, &[], delays.delivered.load(Ordering::Relaxed));
+    samples.count(&CANCELLED, &[], delays.cancelled.load(Ordering::Relaxed));
+}

@@ -1,0 +1,153 @@
+//! Records that are appended to their partition later.
+
+use super::Producer;
+use super::delivery::{Callback, Delivery};
+use super::error::{DeliveryError, SendError};
+use super::record::{ProducerRecord, RecordMetadata};
+use crate::Acks;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use thalweg_core::batch::Header;
+use thalweg_core::delay::{self, AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, TimeRange};
+use thalweg_core::{PartitionId, Timestamp, TopicName};
+
+/// When a record is due, at most 366 days from now, and the id by which it can be cancelled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Delay<'a> {
+    due: Due,
+    id: Option<&'a str>,
+}
+
+impl<'a> Delay<'a> {
+    /// The record is due so long after it is stored, by the cluster's clock.
+    pub fn after(delay: Duration) -> Delay<'a> {
+        Delay {
+            due: Due::After(delay.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)),
+            id: None,
+        }
+    }
+
+    /// The record is due at this time, or at once if that has passed.
+    pub fn at(time: Timestamp) -> Delay<'a> {
+        Delay { due: Due::At(time), id: None }
+    }
+
+    /// Chooses the id, of at most 249 bytes. Several records may have the same. Without this, the broker makes one.
+    #[must_use]
+    pub fn id(self, id: &'a str) -> Delay<'a> {
+        Delay { id: Some(id), ..self }
+    }
+
+    /// Checks the delay, so that one record does not make the broker refuse a batch.
+    fn check(self) -> Result<(), DelayError> {
+        let delay = delay::Delay { due: Some(self.due), id: self.id }.checked()?;
+        match self.due {
+            Due::After(_) => Ok(()),
+            Due::At(_) => delay.time(TimeRange::from(super::send::now())).map(drop),
+        }
+    }
+}
+
+/// A delayed record that is stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DelayedRecord {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition that will get it.
+    pub partition: PartitionId,
+    /// The id for [`Admin::cancel_delayed`](crate::Admin::cancel_delayed).
+    pub id: String,
+}
+
+impl DelayedRecord {
+    fn new(RecordMetadata { topic, partition, .. }: RecordMetadata, id: Option<String>) -> DelayedRecord {
+        DelayedRecord { topic, partition, id: id.unwrap_or_default() }
+    }
+}
+
+/// The outcome of a delayed record. Await it to learn that the record is stored, and its id. In all other respects like
+/// a [`Delivery`].
+#[derive(Debug)]
+pub struct DelayedDelivery {
+    delivery: Delivery,
+    chosen: Option<String>,
+}
+
+impl Future for DelayedDelivery {
+    type Output = Result<DelayedRecord, DeliveryError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let stored = ready!(Pin::new(&mut self.delivery).poll(cx))?;
+        Poll::Ready(Ok(DelayedRecord::new(
+            stored,
+            self.chosen.take().or_else(|| self.delivery.generated_id()),
+        )))
+    }
+}
+
+impl Producer {
+    /// Sends a record like [`send`](Self::send). The cluster stores it at once, and appends it to its partition when it
+    /// is due. Needs acks.
+    ///
+    /// ```no_run
+    /// # async fn example(client: thalweg_client::Client, producer: thalweg_client::Producer) -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    /// use thalweg_client::{Delay, Record};
+    ///
+    /// let delay = Delay::after(Duration::from_secs(600)).id("order-7");
+    /// producer.send_delayed(Record::new("reminders").value("please pay"), delay).await?.await?;
+    /// client.admin().cancel_delayed("reminders", ["order-7"]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn send_delayed<'a>(
+        &self,
+        record: impl Into<ProducerRecord<'a>>,
+        delay: Delay<'_>,
+    ) -> Result<DelayedDelivery, SendError> {
+        let delivery = self.send_with_delay(record.into(), delay, None).await?;
+        Ok(DelayedDelivery { delivery, chosen: delay.id.map(str::to_owned) })
+    }
+
+    /// Sends a record like [`send_delayed`](Self::send_delayed), and calls `callback` with its outcome: see
+    /// [`send_with`](Self::send_with).
+    pub async fn send_delayed_with<'a>(
+        &self,
+        record: impl Into<ProducerRecord<'a>>,
+        delay: Delay<'_>,
+        callback: impl FnOnce(Result<DelayedRecord, DeliveryError>) + Send + 'static,
+    ) -> Result<(), SendError> {
+        let chosen = delay.id.map(str::to_owned);
+        let callback: Callback = Box::new(move |outcome, id| {
+            callback(outcome.map(|stored| DelayedRecord::new(stored, chosen.or(id))))
+        });
+        self.send_with_delay(record.into(), delay, Some(callback)).await.map(drop)
+    }
+
+    async fn send_with_delay(
+        &self,
+        record: ProducerRecord<'_>,
+        delay: Delay<'_>,
+        callback: Option<Callback>,
+    ) -> Result<Delivery, SendError> {
+        delay.check().map_err(|error| SendError::Invalid(error.to_string()))?;
+        if self.shared().config.acks == Acks::None {
+            return Err(SendError::Invalid("a delayed record needs acks".to_owned()));
+        }
+        let (name, time) = match delay.due {
+            Due::After(millis) => (AFTER_HEADER, millis.to_string()),
+            Due::At(time) => (AT_HEADER, time.to_string()),
+        };
+        let own = [(name, Some(time.as_str())), (ID_HEADER, delay.id)];
+        let own = own
+            .into_iter()
+            .filter_map(|(key, value)| Some(Header { key: key.as_bytes(), value: Some(value?.as_bytes()) }));
+        // A record that is delayed again has the headers of its last delivery.
+        let headers = Vec::from_iter(
+            record.headers.iter().copied().filter(|header| !delay::Delay::is_own(header)).chain(own),
+        );
+        self.send_any(ProducerRecord { headers: &headers, ..record }, callback, true).await
+    }
+}

@@ -1,0 +1,75 @@
+//! Delayed records (ADR 52). They wait in a shard, which is a partition of the compacted topic `__delayed`, until its
+//! leader appends them to their own partition.
+//!
+//! ```text
+//!   write ──► waiting record ──due──► delivery (which records, which producer epoch) ──appended──► tombstones
+//!                   └─────────────────────────────── cancelled ──────────────────────────────────►
+//! ```
+//!
+//! A [`Shard`] is built only from the batches of its log, when it is loaded and after each append.
+
+mod clock;
+mod request;
+mod shard;
+pub mod stored;
+#[cfg(test)]
+mod tests;
+mod waiting;
+
+pub use clock::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
+pub use request::{
+    AFTER_HEADER, AT_HEADER, DUE_HEADER, Delay, DelayError, Due, ID_HEADER, MAX_DELAY_MS, MAX_ID_BYTES,
+    id_prefix,
+};
+pub use shard::{MAX_SHARD_MEMORY, SequenceFault, Shard};
+pub use waiting::Waiting;
+
+use crate::partitioner::murmur2;
+use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId};
+
+/// The most shards of a cluster.
+pub const MAX_SHARDS: i32 = 8;
+
+/// The most bytes of one record, without compression.
+pub const MAX_RECORD_BYTES: usize = 4 << 20;
+
+/// The partition that records wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    /// The topic's id.
+    pub topic_id: TopicId,
+    /// The partition.
+    pub partition: PartitionId,
+}
+
+/// Identifies a record in its shard. Records are delivered in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// When the record is due.
+    pub due: Timestamp,
+    /// Its offset in the shard.
+    pub offset: Offset,
+}
+
+impl Place {
+    /// Comes before all records.
+    pub const FIRST: Place = Place { due: Timestamp(0), offset: Offset::ZERO };
+}
+
+/// Records that are being appended to their partition as one batch. It is stored before the batch is sent, so the
+/// shard's next leader sends the same batch, which the partition recognises as a retry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Delivery {
+    /// The producer id of the batch.
+    pub producer_id: ProducerId,
+    /// The epoch of the batch. Each delivery to a partition has a higher one, and begins with the sequence 0.
+    pub producer_epoch: ProducerEpoch,
+    /// The records, in their order.
+    pub places: Vec<Place>,
+}
+
+/// The shard of a partition's records, among `shards`, which is above 0.
+pub fn shard_of(topic: &str, partition: i32, shards: u32) -> i32 {
+    let first = murmur2(topic.as_bytes()).cast_unsigned() % shards;
+    ((first + partition.cast_unsigned() % shards) % shards).cast_signed()
+}

@@ -1,0 +1,205 @@
+//! [`Shard`]: what waits in one partition of `__delayed`.
+
+use super::stored::{self, Change, LastSequence};
+use super::{Target, Waiting};
+use crate::batch::{BatchError, BatchHeader, BatchRef, RecordView};
+use crate::transaction::{EndMarker, Outcome};
+use crate::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The memory of a shard's index from which it takes no more records, in bytes.
+pub const MAX_SHARD_MEMORY: usize = 128 << 20;
+
+/// A producer is forgotten after a day without writes, as in a partition.
+const PRODUCER_EXPIRY_MS: i64 = 86_400_000;
+/// Above this number, the producers are forgotten that were idle the longest. A producer counts once for each partition.
+const MAX_PRODUCERS: usize = 100_000;
+/// About the memory of one of them, in bytes.
+const PRODUCER_MEMORY: usize = 96;
+/// The largest size of a shard's batch after decompression. Shards do not compress.
+const MAX_INFLATED: usize = 64 << 20;
+
+/// The state of one shard.
+#[derive(Debug, Default)]
+pub struct Shard {
+    /// The offset after the last applied batch.
+    next_offset: Offset,
+    /// Each has at least one record.
+    partitions: BTreeMap<Target, Waiting>,
+    /// The sum of their memory.
+    memory: usize,
+    producers: BTreeMap<(ProducerId, Target), Producer>,
+    /// The partitions for which each open transaction has written.
+    transactions: BTreeMap<ProducerId, BTreeSet<Target>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Producer {
+    /// `None` after its transaction has ended. Its key is still in the log.
+    last: Option<LastSequence>,
+    stored: Timestamp,
+}
+
+/// Why a batch does not continue the delayed records of its producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SequenceFault {
+    /// The producer has a newer epoch.
+    #[error("the producer's epoch is fenced, the current one is {0}")]
+    Fenced(ProducerEpoch),
+    /// Earlier records are missing.
+    #[error("expected the sequence {0} for the producer's delayed records")]
+    Gap(Sequence),
+    /// The producer is not known, and does not begin with 0.
+    #[error(
+        "no delayed records of the producer are known, and the sequence is not 0; take a new producer epoch"
+    )]
+    Unknown,
+}
+
+impl SequenceFault {
+    /// The code that a partition has for this fault.
+    pub fn code(self) -> ErrorCode {
+        match self {
+            SequenceFault::Fenced(_) => ErrorCode::InvalidProducerEpoch,
+            SequenceFault::Gap(_) => ErrorCode::OutOfOrderSequence,
+            SequenceFault::Unknown => ErrorCode::UnknownProducerId,
+        }
+    }
+}
+
+impl Shard {
+    /// The offset after the last applied batch.
+    pub fn next_offset(&self) -> Offset {
+        self.next_offset
+    }
+
+    /// The records that wait for a partition, if there are any.
+    pub fn waiting(&self, target: Target) -> Option<&Waiting> {
+        self.partitions.get(&target)
+    }
+
+    /// All partitions for which records wait.
+    pub fn partitions(&self) -> impl Iterator<Item = (Target, &Waiting)> {
+        self.partitions.iter().map(|(target, waiting)| (*target, waiting))
+    }
+
+    /// About the memory of the state, in bytes.
+    pub fn memory(&self) -> usize {
+        self.memory + PRODUCER_MEMORY * self.producers.len()
+    }
+
+    /// Applies the next batch of the log.
+    ///
+    /// Errors: a record is not valid. The state is then unchanged or incomplete, and must be built again.
+    pub fn apply(&mut self, batch: &BatchRef<'_>) -> Result<(), BatchError> {
+        let header = &batch.header;
+        if header.attributes.is_control() {
+            if header.record_count > 0 {
+                self.end_transaction(header.producer_id, EndMarker::decode(batch)?.outcome);
+            }
+        } else {
+            let mut last_target = None;
+            for (index, record) in (0..).zip(batch.records(&mut Vec::new(), MAX_INFLATED)?) {
+                let what = "it is no record of a shard";
+                let target = self.apply_record(&record?).ok_or(BatchError::Record { index, what })?;
+                last_target = Some(target);
+            }
+            // A batch of a transaction has one partition.
+            if let Some(target) = last_target.filter(|_| header.attributes.is_transactional()) {
+                self.transactions.entry(header.producer_id).or_default().insert(target);
+                self.change(target, |waiting| {
+                    waiting.hold(header.base_offset..=header.last_offset(), header.producer_id)
+                });
+            }
+        }
+        self.next_offset = header.next_offset();
+        Ok(())
+    }
+
+    /// Notes that the log has no further batches below this offset.
+    pub fn skip_to(&mut self, offset: Offset) {
+        self.next_offset = self.next_offset.max(offset);
+    }
+
+    fn apply_record(&mut self, record: &RecordView<'_>) -> Option<Target> {
+        let (target, change) = stored::decode(record).filter(|_| record.offset >= self.next_offset)?;
+        match change {
+            Change::Waiting(place, Some(message)) => {
+                if !self.partitions.contains_key(&target) {
+                    let waiting = Waiting::new(TopicName::new(message.topic).ok()?);
+                    self.memory += waiting.memory();
+                    self.partitions.insert(target, waiting);
+                }
+                let headers = record
+                    .headers
+                    .iter()
+                    .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
+                let bytes = headers.sum::<usize>() + record.key?.len() + record.value?.len();
+                self.change(target, |waiting| waiting.insert(place, message.id, bytes, record.timestamp));
+            }
+            Change::Waiting(place, None) => self.change(target, |waiting| waiting.remove(place)),
+            Change::Delivery(delivery) => self.change(target, |waiting| waiting.delivery = delivery),
+            Change::Producer(id, None) => {
+                self.producers.remove(&(id, target));
+            }
+            Change::Producer(id, last) => {
+                self.producers.insert((id, target), Producer { last, stored: record.timestamp });
+            }
+        }
+        Some(target)
+    }
+
+    fn end_transaction(&mut self, id: ProducerId, outcome: Outcome) {
+        for target in self.transactions.remove(&id).unwrap_or_default() {
+            self.change(target, |waiting| waiting.end_transaction(id, outcome == Outcome::Commit));
+            // After an abort, some of Kafka's clients use the sequences of refused batches again.
+            self.producers.entry((id, target)).and_modify(|producer| producer.last = None);
+        }
+    }
+
+    /// Changes the records of a partition, if it has any.
+    fn change(&mut self, target: Target, change: impl FnOnce(&mut Waiting)) {
+        let Some(waiting) = self.partitions.get_mut(&target) else { return };
+        self.memory -= waiting.memory();
+        change(waiting);
+        match waiting.records() {
+            0 => drop(self.partitions.remove(&target)),
+            _ => self.memory += waiting.memory(),
+        }
+    }
+
+    /// How many of the first records of a producer's batch an earlier attempt has handled. This may exceed the batch.
+    /// With `allows_gaps`, only some of the producer's records are delayed, and the partition checks its sequences.
+    pub fn repeated_records(
+        &self,
+        target: Target,
+        batch: &BatchHeader,
+        allows_gaps: bool,
+    ) -> Result<usize, SequenceFault> {
+        let known = self.producers.get(&(batch.producer_id, target)).and_then(|producer| producer.last);
+        let expected = match known {
+            _ if !batch.producer_id.is_some() => return Ok(0),
+            Some(last) if batch.producer_epoch < last.epoch => return Err(SequenceFault::Fenced(last.epoch)),
+            Some(last) if batch.producer_epoch == last.epoch => last.sequence.advance(1),
+            _ if allows_gaps || batch.base_sequence == Sequence(0) => return Ok(0),
+            None if !batch.attributes.is_transactional() => return Err(SequenceFault::Unknown),
+            _ => return Err(SequenceFault::Gap(Sequence(0))),
+        };
+        // Sequences wrap around. The larger half of the distances means that the batch is ahead.
+        match expected.get().wrapping_sub(batch.base_sequence.get()) & i32::MAX {
+            behind if behind < 1 << 30 => Ok(behind as usize),
+            _ if allows_gaps => Ok(0),
+            _ => Err(SequenceFault::Gap(expected)),
+        }
+    }
+
+    /// The producers that should be forgotten, the oldest first.
+    pub fn expired_producers(&self, now: Timestamp) -> Vec<(ProducerId, Target)> {
+        let mut all = Vec::from_iter(self.producers.iter().map(|(key, producer)| (producer.stored, *key)));
+        all.retain(|(_, (id, _))| !self.transactions.contains_key(id));
+        all.sort_unstable();
+        let old = all.partition_point(|(stored, _)| now.millis_since(*stored) > PRODUCER_EXPIRY_MS);
+        let count = old.max(all.len().saturating_sub(MAX_PRODUCERS));
+        all.into_iter().take(count).map(|(_, key)| key).collect()
+    }
+}
