@@ -1,5 +1,6 @@
 //! Checks that links between pages, and the paths of pages in code, charts and alerts, lead somewhere.
 
+mod examples;
 mod kafka;
 mod markdown;
 

@@ -1,0 +1,11 @@
+//! Checks that the guides quote the examples that `scripts/check-examples` runs.
+
+use super::REPOSITORY;
+
+#[test]
+fn the_guide_of_delays_has_the_text_of_its_examples() {
+    let guide = &REPOSITORY.entries["docs/guides/delays-and-conditions.md"];
+    for example in ["examples/python/reminder.py", "examples/python/account.py"] {
+        assert!(guide.contains(&format!("```python\n{}```", REPOSITORY.entries[example])), "{example}");
+    }
+}
