@@ -48,6 +48,11 @@ func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 	return headers, nil
 }
 
+// isDelayHeader tells whether the header names a delay. A record that is delayed again may still have one.
+func isDelayHeader(header *pb.Header) bool {
+	return header.Key == "thalweg-delay" || header.Key == "thalweg-deliver-at" || header.Key == "thalweg-delay-id"
+}
+
 // Cancellation is the result of [Client.CancelDelayed]. The numbers can be too low if the client had to repeat the call.
 type Cancellation struct {
 	// Cancelled counts the records that never appear in the topic.

@@ -24,7 +24,10 @@ type Error struct {
 	MaybeWritten bool
 	// EndOffset is the offset that the partition's next record gets. It is set with the code OFFSET_CONFLICT.
 	EndOffset int64
-	cause     error
+	// MayFitLater tells with OFFSET_CONFLICT that the partition is too short, or that the records in the way belong to an
+	// open transaction.
+	MayFitLater bool
+	cause       error
 }
 
 // Error returns the code and the message.
@@ -91,7 +94,7 @@ func fromField(err *pb.Error) *Error {
 		return nil
 	}
 	code := strings.TrimPrefix(err.Code.String(), "ERROR_CODE_")
-	return &Error{Code: code, Message: err.Message, Retriable: err.Retriable, EndOffset: err.GetEndOffset()}
+	return &Error{Code: code, Message: err.Message, Retriable: err.Retriable, EndOffset: err.GetEndOffset(), MayFitLater: err.MayFitLater}
 }
 
 // fromAck converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count.

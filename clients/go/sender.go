@@ -272,7 +272,9 @@ func (s *sender) add(ctx context.Context, topic string, message *Message, rest [
 		return Delivery{}, refusal
 	}
 	record := message.toProto(ctx)
-	record.Headers = append(record.Headers, added...)
+	if added != nil {
+		record.Headers = append(slices.DeleteFunc(record.Headers, isDelayHeader), added...)
+	}
 	length := proto.Size(record)
 	size := length + recordOverhead + headerOverhead*len(record.Headers)
 	var others []*pb.Record
@@ -536,7 +538,11 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 		if q.isInDoubt && !err.MaybeWritten && q.sequence > 0 {
 			return s.writeOnce(q, b, outcomes, from, to)
 		}
-		if err.is("OFFSET_CONFLICT") && err.EndOffset > request.GetExpectedOffset() {
+		if err.is("OFFSET_CONFLICT") {
+			if err.MaybeWritten && err.MayFitLater {
+				text := "an attempt without an answer may still be written. The last one: " + err.Message
+				return &Error{Code: "WRITE_INTERRUPTED", Message: text, Retriable: true, MaybeWritten: true}
+			}
 			// The broker would have recognised an earlier attempt that it has written.
 			err.MaybeWritten = false
 		}

@@ -24,11 +24,6 @@ export function writeOptions(values: Record<string, string | undefined>, partiti
   };
 }
 
-/** The headers that would override this delay. A record that is sent again may have them. */
-export function overridingHeaders(delay?: { id: string }): string[] {
-  return delay ? ["thalweg-delay", "thalweg-deliver-at", ...(delay.id ? ["thalweg-delay-id"] : [])] : [];
-}
-
 /** The result of a cancellation as text. */
 export function cancelledText({ cancelled, tooLate }: { cancelled: bigint; tooLate: bigint }): string {
   if (cancelled + tooLate === 0n) return "No such record waits. It may have been delivered.";

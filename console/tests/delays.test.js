@@ -7,9 +7,7 @@ import { audit, browser, button, link, open, sees, visit } from "./browser.js";
 after(() => browser.close());
 
 const [{ text }] = buildSync({ entryPoints: ["src/delay.ts"], bundle: true, format: "esm", write: false }).outputFiles;
-const { cancelledText, delayMs, overridingHeaders, writeOptions } = await import(
-  `data:text/javascript,${encodeURIComponent(text)}`
-);
+const { cancelledText, delayMs, writeOptions } = await import(`data:text/javascript,${encodeURIComponent(text)}`);
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -27,12 +25,6 @@ test("the form's values become the fields of a write", () => {
   assert.throws(() => writeOptions({ partition: "", expected: "0" }, 2), /needs a partition/);
   assert.throws(() => writeOptions({ expected: "-1" }, 1), /whole number/);
   assert.throws(() => writeOptions({ delayId: "a" }, 1), /needs a delay/);
-});
-
-test("only the headers that contradict the form are removed", () => {
-  assert.deepEqual(overridingHeaders(undefined), []);
-  assert.deepEqual(overridingHeaders({ id: "" }), ["thalweg-delay", "thalweg-deliver-at"]);
-  assert.ok(overridingHeaders({ id: "a" }).includes("thalweg-delay-id"));
 });
 
 test("a cancellation says if it came too late", () => {

@@ -34,8 +34,9 @@ const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The key of [`Detail::Record`] in the metadata of `ErrorInfo`.
 const RECORD_INDEX: &str = "record_index";
-/// The key of [`Detail::End`] in the metadata of `ErrorInfo`.
+/// The keys of [`Detail::End`] in the metadata of `ErrorInfo`.
 const END_OFFSET: &str = "end_offset";
+const MAY_FIT_LATER: &str = "may_fit_later";
 
 const TYPE_ERROR_INFO: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 const TYPE_BAD_REQUEST: &str = "type.googleapis.com/google.rpc.BadRequest";
@@ -99,6 +100,8 @@ pub enum Detail {
     End {
         /// The offset that its next record gets.
         offset: Offset,
+        /// Whether the same write may succeed later, also an earlier attempt that is still on its way.
+        may_fit_later: bool,
     },
 }
 
@@ -128,7 +131,12 @@ impl ApiError {
 
     /// The offset that the partition's next record gets, if a write has expected another one.
     pub fn end_offset(&self) -> Option<Offset> {
-        if let Some(Detail::End { offset }) = self.detail { Some(offset) } else { None }
+        if let Some(Detail::End { offset, .. }) = self.detail { Some(offset) } else { None }
+    }
+
+    /// Whether this is a conflict that may pass: the partition is too short, or an open transaction is in the way.
+    pub fn may_fit_later(&self) -> bool {
+        matches!(self.detail, Some(Detail::End { may_fit_later: true, .. }))
     }
 
     fn record_index(&self) -> Option<u32> {
@@ -221,6 +229,7 @@ impl ApiError {
                     .map(|field| ("field".to_owned(), field.clone()))
                     .chain(self.record_index().map(|index| (RECORD_INDEX.to_owned(), index.to_string())))
                     .chain(self.end_offset().map(|end| (END_OFFSET.to_owned(), end.to_string())))
+                    .chain(self.may_fit_later().then(|| (MAY_FIT_LATER.to_owned(), true.to_string())))
                     .collect::<std::collections::HashMap<_, _>>(),
             )),
         )];
@@ -269,6 +278,7 @@ impl ApiError {
             coordinator: self.coordinator().map(Box::new),
             record_index: self.record_index(),
             end_offset: self.end_offset().map(Offset::get),
+            may_fit_later: self.may_fit_later(),
         }
     }
 
@@ -279,7 +289,9 @@ impl ApiError {
             .or(error.offset_range.as_deref().map(Detail::from))
             .or(error.coordinator.as_deref().map(Detail::from))
             .or(error.record_index.map(|index| Detail::Record { index }))
-            .or(error.end_offset.map(|end| Detail::End { offset: Offset(end) }));
+            .or(error
+                .end_offset
+                .map(|end| Detail::End { offset: Offset(end), may_fit_later: error.may_fit_later }));
         ApiError {
             code: ErrorCode::from_number(error.code).unwrap_or(ErrorCode::Internal),
             message: error.message.clone(),
@@ -303,7 +315,8 @@ impl ApiError {
                         error.field = info.metadata.get("field").cloned();
                         let index = info.metadata.get(RECORD_INDEX).and_then(|index| index.parse().ok());
                         let end = info.metadata.get(END_OFFSET).and_then(|end| end.parse().ok());
-                        let end = end.map(|end| Detail::End { offset: Offset(end) });
+                        let may_fit_later = info.metadata.contains_key(MAY_FIT_LATER);
+                        let end = end.map(|end| Detail::End { offset: Offset(end), may_fit_later });
                         error.detail = index.map(|index| Detail::Record { index }).or(end).or(error.detail);
                     }
                 }

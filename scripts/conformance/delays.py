@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .drivers import Driver, Json, message, text, wait_for
+from .drivers import Driver, Json, encode, message, text, wait_for
 from .trial import Trial, expect
 
 DAY_MS = 86_400_000
@@ -50,6 +50,8 @@ def delays(trial: Trial) -> None:
     trial.create_topic("--partitions 1")
     driver, worker = trial.start("commands"), trial.start("work")
     tomorrow = now_ms() + DAY_MS
+    # They are left from an earlier delay, and must not count.
+    old = [["thalweg-delay", encode("1")], ["thalweg-delay-id", encode("mine")]]
     results = write(
         driver,
         message("chosen", deliver_at_ms=tomorrow + 1, delay_id="mine"),
@@ -60,7 +62,7 @@ def delays(trial: Trial) -> None:
         message("condition", delay_ms=1, expected_offset=0),
         message("plain"),
         message("generated", deliver_at_ms=tomorrow),
-        message("kept", deliver_at_ms=tomorrow + 2),
+        message("kept", deliver_at_ms=tomorrow + 2, headers=old),
     )
     expect(outcomes(results), [-1, *["refused"] * 5, 0, -1, -1], "results")
     generated, kept = (one["delay_id"] for one in results[-2:])

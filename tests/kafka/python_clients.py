@@ -108,6 +108,24 @@ def transactions(topic):
     consumer.close()
 
 
+def delays(topic):
+    """The consumer waits at a batch without records, until the delayed record comes."""
+    servers = {"bootstrap.servers": BOOTSTRAP}
+    admin = confluent_kafka.admin.AdminClient(servers)
+    new = confluent_kafka.admin.NewTopic(topic, 1, config={"delay.header.enable": "true"})
+    admin.create_topics([new])[topic].result()
+    consumer, producer = confluent_kafka.Consumer(servers | {"group.id": topic}), confluent_kafka.Producer(servers)
+    consumer.assign([confluent_kafka.TopicPartition(topic, 0, 0)])
+    due = time.time() + 2
+    producer.produce(topic, "later", headers={"thalweg-delay": "2s"})
+    assert producer.flush(TIMEOUT) == 0
+    message = consumer.poll(TIMEOUT)
+    assert (message.value(), message.offset()) == (b"later", 1)
+    assert time.time() >= due
+    consumer.close()
+
+
+delays("delays")
 transactions("transactions")
 kafka_python("kafka-python")
 asyncio.run(aio("aiokafka"))

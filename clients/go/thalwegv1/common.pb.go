@@ -633,7 +633,11 @@ type Error struct {
 	RecordIndex *uint32 `protobuf:"varint,8,opt,name=record_index,json=recordIndex,proto3,oneof" json:"record_index,omitempty"`
 	// The offset that the partition's next record gets. Set with ERROR_CODE_OFFSET_CONFLICT. A status has it in the
 	// metadata of its ErrorInfo.
-	EndOffset     *int64 `protobuf:"varint,9,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	EndOffset *int64 `protobuf:"varint,9,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// With ERROR_CODE_OFFSET_CONFLICT: the partition is too short, or the records in the way belong to an open transaction.
+	// So an earlier attempt that got no answer may still be written. Otherwise no attempt of this write is ever written. A
+	// status has this in the metadata of its ErrorInfo.
+	MayFitLater   bool `protobuf:"varint,10,opt,name=may_fit_later,json=mayFitLater,proto3" json:"may_fit_later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +733,13 @@ func (x *Error) GetEndOffset() int64 {
 		return *x.EndOffset
 	}
 	return 0
+}
+
+func (x *Error) GetMayFitLater() bool {
+	if x != nil {
+		return x.MayFitLater
+	}
+	return false
 }
 
 // The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
@@ -1139,7 +1150,7 @@ var File_thalweg_v1_common_proto protoreflect.FileDescriptor
 const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\n" +
 	"\x17thalweg/v1/common.proto\x12\n" +
-	"thalweg.v1\"\x9e\x03\n" +
+	"thalweg.v1\"\xc2\x03\n" +
 	"\x05Error\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.thalweg.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
@@ -1151,7 +1162,9 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\vcoordinator\x18\a \x01(\v2\x1c.thalweg.v1.GroupCoordinatorR\vcoordinator\x12&\n" +
 	"\frecord_index\x18\b \x01(\rH\x00R\vrecordIndex\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"end_offset\x18\t \x01(\x03H\x01R\tendOffset\x88\x01\x01B\x0f\n" +
+	"end_offset\x18\t \x01(\x03H\x01R\tendOffset\x88\x01\x01\x12\"\n" +
+	"\rmay_fit_later\x18\n" +
+	" \x01(\bR\vmayFitLaterB\x0f\n" +
 	"\r_record_indexB\r\n" +
 	"\v_end_offset\"g\n" +
 	"\tNotLeader\x12\x1b\n" +

@@ -28,10 +28,13 @@ export class ThalwegError extends Error {
 export class OffsetConflict extends ThalwegError {
   /** The offset that the partition's next record gets. */
   readonly endOffset: number;
+  /** Whether the partition is too short, or the records in the way belong to an open transaction. */
+  readonly mayFitLater: boolean;
 
-  constructor(text: string, endOffset: number, maybeWritten = false) {
+  constructor(text: string, endOffset: number, mayFitLater = false, maybeWritten = false) {
     super("OFFSET_CONFLICT", text, { maybeWritten });
     this.endOffset = endOffset;
+    this.mayFitLater = mayFitLater;
   }
 }
 
@@ -70,7 +73,8 @@ export class Retry extends Error {
 export function copyOf(error: ThalwegError): ThalwegError {
   const { code, retriable, maybeWritten, cause } = error;
   const text = error.message.slice(code.length + 2);
-  if (error instanceof OffsetConflict) return new OffsetConflict(text, error.endOffset, maybeWritten);
+  if (error instanceof OffsetConflict)
+    return new OffsetConflict(text, error.endOffset, error.mayFitLater, maybeWritten);
   return new ThalwegError(code, text, {
     retriable,
     maybeWritten,
@@ -110,7 +114,9 @@ export function fromStatus(failure: ServiceError, address: string): ThalwegError
 
 /** Converts an error that is a field of an answer. */
 export function fromField(error: ErrorField): ThalwegError {
-  if (error.code === ErrorCode.OFFSET_CONFLICT) return new OffsetConflict(error.message, Number(error.endOffset));
+  if (error.code === ErrorCode.OFFSET_CONFLICT) {
+    return new OffsetConflict(error.message, Number(error.endOffset), error.mayFitLater);
+  }
   return new ThalwegError(ErrorCode[error.code] ?? String(error.code), error.message, { retriable: error.retriable });
 }
 

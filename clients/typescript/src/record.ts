@@ -137,14 +137,15 @@ export function encode(message: Message, own?: Span, added?: Header<Data>[]): Wi
   if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
   checkNames(message, ...FIELDS);
   const given = message.headers ?? [];
-  const headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
+  let headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
   const span = own?.spanContext() ?? trace.getSpanContext(context.active());
   if (span && isSpanContextValid(span) && !headers.some(([name]) => name === "traceparent")) {
     headers.push(["traceparent", `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`]);
     const state = span.traceState?.serialize();
     if (state) headers.push(["tracestate", state]);
   }
-  if (added) headers.push(...added);
+  // A record that is delayed again may still have the headers of its last delay.
+  if (added) headers = [...headers.filter(([name]) => !/^thalweg-(delay|delay-id|deliver-at)$/.test(name)), ...added];
   return {
     $typeName: "thalweg.v1.Record",
     key: copy(message.key),

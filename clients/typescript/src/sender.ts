@@ -463,8 +463,14 @@ export class Sender {
         queue.isInDoubt = !this.transactionalId && (hasCode(error, ...SEQUENCE_LOST) || error.maybeWritten);
         if (queue.isInDoubt && !error.maybeWritten && queue.sequence > 0)
           return this.#writeOnce(queue, records, deadline, expected);
-        // The broker would have recognised an earlier attempt that it has written.
-        if (error instanceof OffsetConflict && error.endOffset > (expected ?? 0)) error.maybeWritten = false;
+        if (error instanceof OffsetConflict) {
+          if (error.maybeWritten && error.mayFitLater) {
+            const text = `an attempt without an answer may still be written. The last one: ${error.message}`;
+            throw new ThalwegError("WRITE_INTERRUPTED", text, { retriable: true, maybeWritten: true });
+          }
+          // The broker would have recognised an earlier attempt that it has written.
+          error.maybeWritten = false;
+        }
         throw error;
       }
       offsets = records.map(() => -1);

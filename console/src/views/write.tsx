@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Topic } from "../../gen/admin_pb.js";
 import { producer } from "../api.js";
-import { overridingHeaders, writeOptions } from "../delay.js";
+import { writeOptions } from "../delay.js";
 import { type HeaderDraft, recordDraft, recordOf, typed } from "../draft.js";
 import { plural } from "../format.js";
 import { isCommitted, type Row } from "../reader.js";
@@ -91,7 +91,6 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
   };
   const send = async (values: Values): Promise<string> => {
     const [options, record] = [writeOptions(values, topic.partitions.length), recordOf(draft)];
-    record.headers = record.headers.filter(({ key }) => !overridingHeaders(options.delay).includes(key));
     for (const part of PARTS.filter((one) => encodingOf(one) !== "none")) {
       record[part] = await encode(part, record[part], values);
       // Confluent's serializers can name the schema in this header. It would contradict the new bytes.

@@ -2119,6 +2119,11 @@ pub struct Error {
     /// metadata of its ErrorInfo.
     #[prost(int64, optional, tag = "9")]
     pub end_offset: ::core::option::Option<i64>,
+    /// With ERROR_CODE_OFFSET_CONFLICT: the partition is too short, or the records in the way belong to an open transaction.
+    /// So an earlier attempt that got no answer may still be written. Otherwise no attempt of this write is ever written. A
+    /// status has this in the metadata of its ErrorInfo.
+    #[prost(bool, tag = "10")]
+    pub may_fit_later: bool,
 }
 /// The leader of a partition. Also a detail of the status when a call fails with NOT_LEADER.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3215,9 +3220,9 @@ pub mod produce_request {
         RecordBatch(::prost::bytes::Bytes),
     }
 }
-/// When records are due. A record can have values of its own, which come first, in the headers `thalweg-delay`
-/// (milliseconds, or a number with a unit such as `10m`), `thalweg-deliver-at` (milliseconds since the Unix epoch) and
-/// `thalweg-delay-id`. The values of these headers are text.
+/// When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
+/// a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
+/// `thalweg-delay-id`. Their values are text. With `due`, these headers are dropped: they may be left from an earlier delay.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delay {
     /// The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.

@@ -84,6 +84,7 @@ impl HttpError {
         }
         if let Some(end) = self.error.end_offset() {
             error["end_offset"] = json!(end.get());
+            error["may_fit_later"] = json!(self.error.may_fit_later());
         }
         error
     }

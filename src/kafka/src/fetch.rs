@@ -9,6 +9,7 @@ use kafka_wire::FetchRequest;
 use kafka_wire_core::{Encoder, StrBytes, Uuid};
 use std::time::Duration;
 use thalweg_core::access::Operation;
+use thalweg_core::batch::{BatchHeader, HEADER_LEN, compressed_empty_batch};
 use thalweg_core::stored_read::{PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition};
 use thalweg_core::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
 use thalweg_proto::{ApiError, Detail};
@@ -18,6 +19,10 @@ pub(crate) const READ_COMMITTED: i8 = 1;
 
 /// From this version on, requests and responses name topics by their ids.
 const BY_ID: i16 = 13;
+
+/// The version with which kafka-go reads. It goes back to the start of the log after an answer that ends in an empty
+/// batch without a body. librdkafka never uses this version, and crashes on an empty batch that has a body.
+const OF_KAFKA_GO: i16 = 10;
 
 /// A partition, its error code, and what was read from it.
 type Fetched = (PartitionName, i16, StoredPartition);
@@ -184,6 +189,12 @@ impl Writer {
             codes::UNKNOWN_TOPIC_OR_PARTITION | codes::UNKNOWN_TOPIC_ID | codes::TOPIC_AUTHORIZATION_FAILED
         ) {
             stored.aborted = Some(Vec::new());
+        }
+        if let Some(last) = stored.batches.last_mut().filter(|last| last.len() == HEADER_LEN)
+            && self.version == OF_KAFKA_GO
+            && let Ok(header) = BatchHeader::parse(last)
+        {
+            *last = compressed_empty_batch(header);
         }
         let fields = &mut self.to.open;
         fields.put_i32(index);

@@ -50,8 +50,8 @@ pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use index::aborted::AbortedTransaction;
 pub use log::{
-    Appended, CutFile, DamagedRange, Fenced, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES, NextUpload,
-    ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
+    Appended, CutFile, DamagedRange, Fenced, Found, Log, LogMode, LogPosition, LogRead, MAX_READ_BYTES,
+    NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
 };
 pub use manager::{
     CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::batch::{BatchError, BatchIter, Limits, Records, TimestampType, ValidBatch};
 use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
+pub use thalweg_log::Found;
 use thalweg_log::{AppendError, Appended, SequenceError};
 use thalweg_proto::ApiError;
 
@@ -122,7 +123,10 @@ pub fn append_batch(
     loop {
         let appended = append_valid(partition, role, &batch, terms, now);
         match terms.end.zip(appended.as_ref().err().and_then(ApiError::end_offset)) {
-            Some((from, end)) if from < end && partition.log().has_no_records(from, end) => {
+            Some((from, end))
+                if from < end
+                    && partition.log().look(role.leader_epoch, from..end) == Some(Found::Nothing) =>
+            {
                 terms.end = Some(end)
             }
             _ => return appended,
@@ -175,6 +179,10 @@ pub fn admit(
     {
         batch = batch.recompressed(codec, &limits).map_err(|error| errors::of_batch(&error, field))?;
     }
+    partition
+        .log()
+        .check_batch_size(batch.header().size() as u64)
+        .map_err(|error| errors::of_append(&error))?;
     Ok(batch)
 }
 

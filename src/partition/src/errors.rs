@@ -16,9 +16,8 @@ pub fn of_batch(error: &BatchError, field: &str) -> ApiError {
 pub fn of_append(error: &AppendError) -> ApiError {
     match error {
         AppendError::Storage(error) => of_storage(error),
-        AppendError::EndsElsewhere { end } => {
-            ApiError::new(error.code(), error.to_string()).with_detail(Detail::End { offset: *end })
-        }
+        AppendError::EndsElsewhere { end } => ApiError::new(error.code(), error.to_string())
+            .with_detail(Detail::End { offset: *end, may_fit_later: true }),
         _ => ApiError::new(error.code(), error.to_string()),
     }
 }

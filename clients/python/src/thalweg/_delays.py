@@ -12,6 +12,8 @@ from ._options import SendOptions
 from ._records import DelayedRecord, decode_delayed
 from .v1 import common_pb2, delay_pb2
 
+# A record that is delayed again may still have these.
+HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id")
 _MAX_DELAY_MS = 366 * 86_400_000
 _YEAR_2001_MS = 978_307_200_000
 _MAX_ID_BYTES = 249

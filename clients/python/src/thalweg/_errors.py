@@ -38,6 +38,8 @@ class OffsetConflict(Error):
 
     end_offset: int
     """The offset that the partition's next record gets."""
+    may_fit_later: bool
+    """Whether the partition is too short, or the records in the way belong to an open transaction."""
 
 
 class PermanentError(Exception):
@@ -70,7 +72,7 @@ def copy(error: Error) -> Error:
     """Returns an equal error without a traceback, which would keep records in memory."""
     if isinstance(error, OffsetConflict):
         conflict = OffsetConflict(error.code, error.message, error.retriable, error.maybe_written)
-        conflict.end_offset = error.end_offset
+        conflict.end_offset, conflict.may_fit_later = error.end_offset, error.may_fit_later
         return conflict
     return Error(error.code, error.message, error.retriable, error.maybe_written)
 
@@ -92,7 +94,7 @@ def from_field(error: common_pb2.Error) -> Error:
     name = common_pb2.ErrorCode.Name(error.code).removeprefix("ERROR_CODE_") if is_known else str(error.code)
     if error.code == common_pb2.ERROR_CODE_OFFSET_CONFLICT:
         conflict = OffsetConflict(name, error.message)
-        conflict.end_offset = error.end_offset
+        conflict.end_offset, conflict.may_fit_later = error.end_offset, error.may_fit_later
         return conflict
     return Error(name, error.message, error.retriable)
 

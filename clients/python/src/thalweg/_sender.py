@@ -185,7 +185,8 @@ class Sender:
             others: Sequence[common_pb2.Record] = ()
             if options:
                 check_names(options, SendOptions)
-                encoded += (added := _delays.headers(options))
+                if added := _delays.headers(options):
+                    encoded = [one for one in encoded if one.key not in _delays.HEADERS] + added
                 is_delayed, expected = bool(added), options.get("expected_offset")
                 if expected is not None and (type(expected) is not int or expected < 0):
                     raise Error("INVALID_REQUEST", f"expected_offset must be an integer from 0 on, not {expected!r}")
@@ -439,7 +440,10 @@ class Sender:
                 waiting.is_in_doubt = not self._transactional_id and (is_lost or error.maybe_written)
                 if waiting.is_in_doubt and not error.maybe_written and waiting.sequence > 0:
                     return self._write_once(waiting, batch, request)
-                if isinstance(error, OffsetConflict) and error.end_offset > request.expected_offset:
+                if isinstance(error, OffsetConflict):
+                    if error.maybe_written and error.may_fit_later:
+                        text = f"an attempt without an answer may still be written. The last one: {error.message}"
+                        raise Error("WRITE_INTERRUPTED", text, True, True) from None
                     # The broker would have recognised an earlier attempt that it has written.
                     error.maybe_written = False
                 raise

@@ -150,7 +150,10 @@ pub async fn cancel(
         .count()
         != 1
     {
-        return Err(ApiError::invalid("ids", "set exactly one of ids, all and undeliverable"));
+        return Err(ApiError::invalid(
+            "ids",
+            "say what to cancel: records by their ids, or all, or the undeliverable ones",
+        ));
     }
     if request.ids.len() > MAX_IDS {
         return Err(ApiError::invalid("ids", format!("name at most {MAX_IDS} ids")));

@@ -18,7 +18,7 @@ use thalweg_core::config::TopicConfig;
 use thalweg_core::delay::stored::Change;
 use thalweg_core::delay::{DUE_HEADER, Delivery, ID_HEADER, Place, Shard, Target};
 use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
+use thalweg_core::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
 use thalweg_partition::append::{Terms, append_valid};
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
@@ -75,6 +75,7 @@ pub(super) async fn run(delays: &Arc<Delays>, shard: &Arc<LedShard>) {
         running: JoinSet::new(),
         busy: BTreeSet::new(),
         paused: BTreeMap::new(),
+        failed: BTreeMap::new(),
         counted: None,
         expired: now,
         warned: None,
@@ -123,6 +124,8 @@ struct Schedule {
     /// The partitions of `running`.
     busy: BTreeSet<Target>,
     paused: BTreeMap<Target, Instant>,
+    /// The partitions whose last attempt has failed, and when.
+    failed: BTreeMap<Target, Instant>,
     /// When the counts for the metrics were taken.
     counted: Option<Instant>,
     /// When idle producers were last forgotten.
@@ -152,18 +155,29 @@ impl Schedule {
             .partitions()
             .filter(|(target, _)| !self.busy.contains(target) && !self.paused.contains_key(target))
         {
-            let Some(config) = inspect::topic_of(&image, target, waiting).map(|topic| &topic.config) else {
+            let Some(topic) = inspect::topic_of(&image, target, waiting) else {
                 continue;
             };
+            if topic.partition(target.partition).is_none_or(|partition| partition.leader == BrokerId::NONE) {
+                pause = pause.min(RETRY_PAUSE);
+                continue;
+            }
             let next = if waiting.delivery.is_some() { Some(Place::FIRST) } else { waiting.next() };
             match next.map(|next| (next, u64::try_from(next.due.millis_since(now.earliest)))) {
-                Some((next, Err(_))) => due.push((next, target, &waiting.topic, config)),
+                Some((next, Err(_))) => due.push((next, target, &waiting.topic, &topic.config)),
                 Some((_, Ok(millis))) => pause = pause.min(Duration::from_millis(millis + 1)),
                 None => {}
             }
         }
-        due.sort_unstable_by_key(|(next, target, ..)| (*next, *target));
-        for (_, target, topic, config) in due.into_iter().take(MAX_RUNNING - self.busy.len()) {
+        self.failed.retain(|target, _| state.waiting(*target).is_some());
+        // Partitions that fail take turns, and leave half of the places to the others.
+        due.sort_unstable_by_key(|(next, target, ..)| (self.failed.get(target).copied(), *next, *target));
+        for (_, target, topic, config) in due {
+            let failing =
+                self.busy.iter().chain([&target]).filter(|one| self.failed.contains_key(one)).count();
+            if self.busy.len() == MAX_RUNNING || failing > MAX_RUNNING / 2 {
+                break;
+            }
             let (courier, topic, config) = (Arc::clone(&courier), topic.clone(), Arc::clone(config));
             self.busy.insert(target);
             self.running.spawn(async move { (target, courier.deliver(target, &topic, &config).await) });
@@ -180,6 +194,10 @@ impl Schedule {
     fn ended(&mut self, ended: Result<Ended, tokio::task::JoinError>) {
         // Only the end of the schedule aborts a task.
         let (target, result) = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+        match result {
+            Ok(_) => self.failed.remove(&target),
+            Err(_) => self.failed.insert(target, Instant::now()),
+        };
         let pause = result.inspect_err(|error| self.warn(error)).unwrap_or(RETRY_PAUSE);
         self.busy.remove(&target);
         self.paused.insert(target, Instant::now() + pause);
@@ -280,7 +298,11 @@ impl Courier {
                 Vec::from_iter(delivery.places.iter().copied().filter(|place| waiting.contains(*place)))
             }
             None => {
-                let due = waiting.from(Place::FIRST).take_while(|place| place.due < now);
+                let due = waiting
+                    .next()
+                    .into_iter()
+                    .flat_map(|next| waiting.from(next))
+                    .take_while(|place| place.due < now);
                 due.filter(|place| waiting.is_committed(*place))
                     .take((rate / 10).clamp(1, MAX_RECORDS) as usize)
                     .collect()

@@ -186,7 +186,8 @@ pub async fn send(
         };
         if !may_retry || !retry.wait(&forwarder.engine).await {
             // Only these errors tell what has become of an earlier attempt.
-            let is_certain = matches!(error.code, ErrorCode::DuplicateSequence | ErrorCode::OffsetConflict);
+            let is_certain = matches!(error.code, ErrorCode::DuplicateSequence | ErrorCode::OffsetConflict)
+                && !error.may_fit_later();
             let mut error = earlier.filter(|_| !is_certain).unwrap_or(error);
             if encoded.is_some() && error.field.as_deref() == Some("record_batch") {
                 error = error.with_field("records");

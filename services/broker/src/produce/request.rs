@@ -62,9 +62,7 @@ fn check_delay_and_condition(request: &v1::ProduceRequest, acks: Acks) -> Result
     let is_batch = matches!(request.payload, Some(v1::produce_request::Payload::RecordBatch(_)));
     let (field, message) = match (&request.delay, request.expected_offset) {
         (Some(_), Some(_)) => ("expected_offset", "a delayed write cannot expect an offset"),
-        (_, None) if !request.write_id.is_empty() => {
-            ("write_id", "only a write with expected_offset has one")
-        }
+        (_, None) if !request.write_id.is_empty() => ("write_id", "a write_id needs an expected offset"),
         (Some(_), None) if acks == Acks::None => {
             ("acks", "a delayed write needs acks, because its answer has the ids")
         }
@@ -89,8 +87,12 @@ fn producer(request: &v1::ProduceRequest) -> Result<ProducerStamp, ApiError> {
     if let Some(expected) = request.expected_offset.filter(|_| !request.write_id.is_empty()) {
         // The write is the only one of a producer of its own.
         let ids = ProducerId::OF_WRITES;
-        let number =
-            hash(&[&expected.to_be_bytes(), request.write_id.as_bytes()]) % ids.end.abs_diff(ids.start);
+        let count = match &request.payload {
+            Some(v1::produce_request::Payload::Records(set)) => set.records.len() as u64,
+            _ => 0,
+        };
+        let number = hash(&[&expected.to_be_bytes(), &count.to_be_bytes(), request.write_id.as_bytes()])
+            % ids.end.abs_diff(ids.start);
         let producer_id = ProducerId(ids.start + number.cast_signed());
         return Ok(ProducerStamp {
             producer_id,

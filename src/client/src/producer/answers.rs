@@ -54,6 +54,7 @@ impl Lane {
             self.reroute.pause |= answer == Answer::Retry;
             self.reroute.refresh |= error.retriable() == Retriable::AfterRefresh;
         }
+        let is_in_doubt = self.window.doubt_oldest(error.maybe_written());
         let verdict = self.window.answer(answer);
         // Pause, so that a leader that refuses each new epoch is not asked without end.
         self.reroute.pause |= self.window.needs_epoch();
@@ -61,6 +62,13 @@ impl Lane {
             self.backoff.reset();
             self.window.leave_gap();
         }
+        let error = match is_in_doubt && error.may_fit_later() {
+            true => ApiError::new(
+                ErrorCode::WriteInterrupted,
+                format!("an attempt without an answer may still be written. The last one: {}", error.message),
+            ),
+            false => error,
+        };
         match verdict {
             Verdict::Settled(mut batch) => batch.fail(DeliveryError::Refused(Arc::new(error))),
             Verdict::AlreadyWritten(mut batch) => batch.delivered(Written::UNKNOWN),

@@ -48,6 +48,8 @@ pub(crate) struct Entry<B> {
     /// Whether the batch is in the log, whatever its own answer says. This is known when a later batch is
     /// written.
     in_log: bool,
+    /// Whether an attempt has ended without telling if it was written.
+    in_doubt: bool,
 }
 
 /// The leader's answer to the oldest batch in flight.
@@ -149,8 +151,16 @@ impl<B: Item> Window<B> {
             self.next_sequence = Sequence(0);
         }
         let stamp = self.next_stamp(batch.count());
-        self.in_flight.push_back(Entry { batch, stamp, in_log: false });
+        self.in_flight.push_back(Entry { batch, stamp, in_log: false, in_doubt: false });
         self.in_flight.back_mut().expect("an entry was pushed just now")
+    }
+
+    /// Notes whether the answer to the oldest batch in flight leaves open if it is written. Returns whether any has.
+    pub(crate) fn doubt_oldest(&mut self, maybe_written: bool) -> bool {
+        self.in_flight.front_mut().is_some_and(|entry| {
+            entry.in_doubt |= maybe_written;
+            entry.in_doubt
+        })
     }
 
     /// Handles the answer to the oldest batch in flight. The caller reports the outcome, if there is one.
@@ -224,7 +234,7 @@ impl<B: Item> Window<B> {
     ) -> Result<[Entry<B>; 2], B> {
         let mut stamp = entry.stamp;
         Ok(split(entry.batch)?.map(|batch| {
-            let entry = Entry { stamp, batch, in_log: false };
+            let entry = Entry { stamp, batch, in_log: false, in_doubt: false };
             if self.identity.is_some() {
                 stamp.base_sequence = stamp.base_sequence.advance(entry.batch.count());
             }
@@ -234,6 +244,7 @@ impl<B: Item> Window<B> {
 
     /// Handles a broken stream: batches in flight get no answer.
     pub(crate) fn disconnect(&mut self) {
+        self.in_flight.iter_mut().for_each(|entry| entry.in_doubt = true);
         self.failed.append(&mut self.in_flight);
         self.halted = true;
     }

@@ -143,8 +143,7 @@ pub fn empty_batch(first: Offset, last: Offset, leader_epoch: LeaderEpoch) -> By
     Bytes::from(bytes)
 }
 
-/// A batch without records that has the offsets of `header`, and an empty gzip stream as its body. kafka-go goes
-/// back to the start of the log after an answer that ends in an empty batch without a body.
+/// A batch without records that has the offsets of `header`, and an empty gzip stream as its body.
 pub fn compressed_empty_batch(header: BatchHeader) -> Bytes {
     const EMPTY_GZIP: [u8; 20] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let plain = empty_batch(header.base_offset, header.last_offset(), header.leader_epoch);

@@ -87,10 +87,11 @@ impl<'a> Delay<'a> {
         [AFTER_HEADER, AT_HEADER, ID_HEADER, DUE_HEADER].iter().any(|name| header.key == name.as_bytes())
     }
 
-    /// The delay of a record with these headers. `self` has the defaults. The last header of a name counts.
+    /// The delay of a record with these headers. `self` is that of its request. If that has a time, the headers do not
+    /// count: they may be left from an earlier delay. The last header of a name counts.
     pub fn of(self, headers: impl Iterator<Item = Header<'a>>) -> Result<Delay<'a>, DelayError> {
         let (mut after, mut at, mut id) = (None, None, self.id);
-        for header in headers {
+        for header in headers.filter(|_| self.due.is_none()) {
             let text = || str::from_utf8(header.value?).ok();
             if header.key == AFTER_HEADER.as_bytes() {
                 after = Some(Due::After(text().and_then(parse_millis).ok_or(DelayError::NoDuration)?));

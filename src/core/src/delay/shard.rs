@@ -35,7 +35,7 @@ pub struct Shard {
 
 #[derive(Debug, Clone, Copy)]
 struct Producer {
-    /// `None` after its transaction has ended. Its key is still in the log.
+    /// `None` after its transaction was aborted. Its key is still in the log.
     last: Option<LastSequence>,
     stored: Timestamp,
 }
@@ -153,7 +153,9 @@ impl Shard {
         for target in self.transactions.remove(&id).unwrap_or_default() {
             self.change(target, |waiting| waiting.end_transaction(id, outcome == Outcome::Commit));
             // After an abort, some of Kafka's clients use the sequences of refused batches again.
-            self.producers.entry((id, target)).and_modify(|producer| producer.last = None);
+            if outcome == Outcome::Abort {
+                self.producers.entry((id, target)).and_modify(|producer| producer.last = None);
+            }
         }
     }
 

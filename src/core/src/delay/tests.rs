@@ -252,6 +252,10 @@ fn headers_name_the_time_or_the_error_names_the_cause() {
     assert_eq!(time(&[(AFTER_HEADER, b"1"), (AT_HEADER, b"1800000000000")]), Err(DelayError::DelayAndTime));
     assert_eq!(time(&[(AFTER_HEADER, b"1"), (ID_HEADER, &[b'a'; 250])]), Err(DelayError::BadId));
     assert_eq!(time(&[(ID_HEADER, b"a")]), Err(DelayError::NoDelayOrTime));
+
+    let old = [AFTER_HEADER, ID_HEADER].map(|key| Header { key: key.as_bytes(), value: Some(b"1") });
+    let of_request = Delay { due: Some(Due::After(5)), id: None };
+    assert_eq!(of_request.of(old.into_iter()), Ok(of_request));
 }
 
 #[test]

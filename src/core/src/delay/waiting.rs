@@ -6,6 +6,7 @@ use crate::{Offset, ProducerId, Timestamp, TopicName};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
+use std::sync::OnceLock;
 
 /// The bits of an entry for the record's offset in its run. The others are for its time.
 const OFFSET_BITS: u32 = 22;
@@ -44,6 +45,8 @@ struct Totals {
 struct Run {
     /// The time and the offset of each record, in ascending order.
     entries: VecDeque<u64>,
+    /// The first record that belongs to no open transaction, if it was looked for since the last change.
+    next: OnceLock<Option<Place>>,
     /// In ascending order. Some of their records may be gone.
     ids: Vec<IdRange>,
     /// The place in `ids` of the last record's range. Only a hint.
@@ -184,7 +187,8 @@ impl Waiting {
     /// The first record that belongs to no open transaction.
     pub fn next(&self) -> Option<Place> {
         let first = |(base, run): (&Offset, &Run)| {
-            run.entries.iter().map(|entry| place_of(*base, *entry)).find(|place| self.is_committed(*place))
+            let mut places = run.entries.iter().map(|entry| place_of(*base, *entry));
+            *run.next.get_or_init(|| places.find(|place| self.is_committed(*place)))
         };
         self.runs.iter().filter_map(first).min()
     }
@@ -265,7 +269,7 @@ impl Waiting {
         });
     }
 
-    /// Notes that the records with these offsets belong to the producer's open transaction.
+    /// Notes that the records with these offsets belong to the producer's open transaction. Call this right after they were inserted.
     pub(super) fn hold(&mut self, offsets: RangeInclusive<Offset>, producer: ProducerId) {
         self.uncommitted.insert(*offsets.start(), (*offsets.end(), producer));
     }
@@ -277,13 +281,15 @@ impl Waiting {
             ended.extend((*of == producer).then_some((*first, *last)));
             *of != producer
         });
-        for (first, last) in ended.into_iter().filter(|_| !is_committed) {
+        for (first, last) in ended {
             let from = self.runs.range(..=first).next_back().map_or(first, |(base, _)| *base);
             for base in Vec::from_iter(self.runs.range(from..=last).map(|(base, _)| *base)) {
                 self.change_run(base, |run| {
-                    let before = run.entries.len();
-                    run.entries.retain(|entry| !(first..=last).contains(&place_of(base, *entry).offset));
-                    run.shrink(before);
+                    if !is_committed {
+                        let before = run.entries.len();
+                        run.entries.retain(|entry| !(first..=last).contains(&place_of(base, *entry).offset));
+                        run.shrink(before);
+                    }
                 });
             }
         }
@@ -294,6 +300,7 @@ impl Waiting {
         let run = self.runs.entry(base).or_default();
         let before = run.totals();
         change(run);
+        run.next.take();
         let after = if run.entries.is_empty() { Totals::default() } else { run.totals() };
         if after.records == 0 {
             self.runs.remove(&base);

@@ -395,6 +395,13 @@ impl Log {
             || config.flush_messages.is_some_and(|limit| appender.since_flush >= limit)
     }
 
+    /// Checks that a producer's batch of this size fits into a segment. An append does not check that, because the limit
+    /// may have been lowered since a leader accepted the records.
+    pub fn check_batch_size(&self, size: u64) -> Result<(), AppendError> {
+        let limit = self.config().segment_limit();
+        if size > limit { Err(AppendError::LargerThanSegment { size, limit }) } else { Ok(()) }
+    }
+
     /// The active segment, after a roll if the next batch requires one.
     fn segment_for(
         &self,
@@ -402,10 +409,6 @@ impl Log {
         config: &LogConfig,
         incoming: &Incoming,
     ) -> Result<Arc<Segment>, AppendError> {
-        let limit = config.segment_limit();
-        if incoming.size > limit {
-            return Err(AppendError::LargerThanSegment { size: incoming.size, limit });
-        }
         let must_roll = self.must_roll(appender, config, incoming).inspect_err(|err| {
             if let AppendError::Storage(err) = err {
                 self.volume.watch.note(err);

@@ -1,40 +1,102 @@
 //! Tells whether anybody has written after the offset that a conditional write expects.
 
-use super::{AbortedWalk, Log, ReadBound};
-use thalweg_core::Offset;
+use super::{AbortedWalk, Log, LogRead, ReadBound};
+use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 use thalweg_core::batch::BatchIter;
 use thalweg_core::planted::{Bug, planted};
+use thalweg_core::{LeaderEpoch, Offset};
 
 /// The size of one read. Its first batch may be larger.
 const READ_BYTES: usize = 16 << 10;
-/// The most bytes that one call reads.
-const MAX_BYTES: usize = 16 << 20;
-/// The disk is used only for so many offsets, because the caller's thread should not wait for long.
-const MAX_UNCACHED_OFFSETS: i64 = 1_000;
+/// The most bytes that a quick look reads.
+const QUICK_BYTES: usize = 1 << 20;
+/// A quick look uses the disk only for so many offsets.
+const QUICK_OFFSETS: i64 = 1_000;
+
+/// What a range of offsets has. Markers and aborted transactions do not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Found {
+    /// No record.
+    Nothing,
+    /// A record, or an offset whose record was removed.
+    Record,
+    /// Its first record belongs to a transaction that may still be aborted.
+    Undecided,
+}
+
+/// What [`Log::look_thoroughly`] has found out.
+#[derive(Debug, Default)]
+pub(super) struct Looks {
+    /// Held during a look, so that the next one can use its result.
+    turn: Mutex<()>,
+    /// Offsets without a record, in a leader epoch.
+    empty: Mutex<Option<(LeaderEpoch, Range<Offset>)>>,
+}
 
 impl Log {
-    /// Whether all offsets from `from` up to `to` belong to markers and aborted transactions. `false` if that cannot be
-    /// found out quickly, or if compaction or retention have removed some.
-    pub fn has_no_records(&self, mut from: Offset, to: Offset) -> bool {
-        let (mut aborted, mut bytes) = (AbortedWalk::default(), 0);
-        while from < to && bytes < MAX_BYTES {
-            let is_near = to.get() - from.get() <= MAX_UNCACHED_OFFSETS;
-            let from_disk =
-                || is_near.then(|| self.read(from, READ_BYTES, ReadBound::LogEnd, true).ok()).flatten();
-            let read = self.read_cached(from, READ_BYTES, ReadBound::LogEnd, true).or_else(from_disk);
-            let Some(read) = read.filter(|read| !read.data.is_empty()) else { return false };
+    /// What these offsets have while the log leads in `epoch`. `None` if that cannot be found out quickly.
+    pub fn look(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> Option<Found> {
+        let (end, mut bytes) = (offsets.end, 0);
+        let read = |from: Offset| {
+            let is_near = end.get() - from.get() <= QUICK_OFFSETS;
+            let from_disk = || is_near.then(|| self.read(from, READ_BYTES, ReadBound::LogEnd, true).ok())?;
+            let read = (bytes < QUICK_BYTES)
+                .then(|| self.read_cached(from, READ_BYTES, ReadBound::LogEnd, true).or_else(from_disk))??;
             bytes += read.data.len();
+            Some(read)
+        };
+        self.walk(epoch, offsets, read).0
+    }
+
+    /// Like [`Log::look`], but reads as much as it must. A later `look` skips the offsets that it has passed. `None` if the
+    /// log cannot be read.
+    pub fn look_thoroughly(&self, epoch: LeaderEpoch, offsets: Range<Offset>) -> Option<Found> {
+        let _turn = self.looks.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let (start, read) =
+            (offsets.start, |from| self.read(from, QUICK_BYTES, ReadBound::LogEnd, true).ok());
+        let (found, reached) = self.walk(epoch, offsets, read);
+        if start < reached {
+            *self.looks.empty.lock().unwrap_or_else(PoisonError::into_inner) = Some((epoch, start..reached));
+        }
+        found
+    }
+
+    /// Also returns the offset up to which there is no record.
+    fn walk(
+        &self,
+        epoch: LeaderEpoch,
+        Range { start: mut from, end }: Range<Offset>,
+        mut read: impl FnMut(Offset) -> Option<LogRead>,
+    ) -> (Option<Found>, Offset) {
+        let known = self.looks.empty.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some((_, empty)) = known.filter(|(of, empty)| *of == epoch && empty.contains(&from)) {
+            from = empty.end;
+        }
+        // Taken first, because a transaction may be aborted during the walk.
+        let (stable, mut aborted) = (self.last_stable_offset(), AbortedWalk::default());
+        while from < end {
+            if from < self.log_start_offset() {
+                return (Some(Found::Record), from);
+            }
+            let Some(read) = read(from).filter(|read| !read.data.is_empty()) else { return (None, from) };
             for batch in BatchIter::new(&read.data) {
-                let Ok(header) = batch.map(|batch| batch.header) else { return false };
+                let Ok(header) = batch.map(|batch| batch.header) else { return (None, from) };
+                let Ok(is_aborted) = aborted.contains(self, &header) else { return (None, from) };
                 let is_ignored = header.attributes.is_control()
-                    || aborted.contains(self, &header).unwrap_or(false)
+                    || is_aborted
                     || (planted(Bug::ConditionIgnoresUncommitted) && from >= self.high_watermark());
-                if from < to && (header.base_offset > from || !is_ignored) {
-                    return false;
+                match () {
+                    () if from >= end => break,
+                    () if header.base_offset > from => return (Some(Found::Record), from),
+                    () if is_ignored => from = header.next_offset(),
+                    () if header.attributes.is_transactional() && from >= stable => {
+                        return (Some(Found::Undecided), from);
+                    }
+                    () => return (Some(Found::Record), from),
                 }
-                from = header.next_offset();
             }
         }
-        from >= to
+        (Some(Found::Nothing), from)
     }
 }

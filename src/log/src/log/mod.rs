@@ -43,6 +43,7 @@ mod uploads;
 pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
 pub(crate) use clean::{Cleanable, LastBatch};
+pub use condition::Found;
 pub use cut::CutFile;
 pub use damage::{DamagedRange, SegmentRepair};
 pub use fence::{Fenced, LogMode, LogPosition};
@@ -86,6 +87,7 @@ pub struct Log {
     config: RwLock<Arc<LogConfig>>,
     segments: RwLock<Segments>,
     appender: Mutex<Appender>,
+    looks: condition::Looks,
     /// Held by retention, delete-records and close, which run one at a time.
     maintenance: Mutex<()>,
     /// Segments that are no longer part of the log, but whose files still exist. Oldest first.

@@ -262,6 +262,7 @@ fn assemble(
         segments: RwLock::new(Arc::new(SegmentList::new(segments))),
         undecided,
         appender: Mutex::new(appender),
+        looks: Default::default(),
         maintenance: Mutex::default(),
         detached: Mutex::default(),
         flushing: Mutex::default(),

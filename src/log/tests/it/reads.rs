@@ -166,13 +166,16 @@ fn an_earlier_leader_is_refused() {
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_is_refused() {
+fn a_batch_larger_than_a_segment_fails_the_check_and_gets_its_own_segment() {
     let disk = sim();
     let manager = open(&disk, Path::new("/d"), &small()).unwrap();
     let log = open_log(&manager, &small()).unwrap();
-    let refused = log.append_as_leader(&plain(1, 2_000), EPOCH, NOW);
+    let refused = log.check_batch_size(2_000);
     assert!(matches!(refused, Err(AppendError::LargerThanSegment { .. })), "{refused:?}");
-    assert_eq!(log.log_end_offset(), Offset(0));
+    for size in [10, 2_000, 10] {
+        log.append_as_leader(&plain(1, size), EPOCH, NOW).unwrap();
+    }
+    assert_eq!((log.log_end_offset(), log.segment_count()), (Offset(3), 3));
 }
 
 #[test]

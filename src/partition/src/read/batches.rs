@@ -3,7 +3,7 @@
 use super::Read;
 use crate::replicas::Partition;
 use bytes::{Bytes, BytesMut};
-use thalweg_core::batch::{BatchHeader, BatchIter, compressed_empty_batch};
+use thalweg_core::batch::{BatchHeader, BatchIter, empty_batch};
 use thalweg_core::stored_read::Ends;
 use thalweg_core::{LeaderEpoch, Offset, ProducerId};
 use thalweg_log::{LogRead, ReadBound};
@@ -128,7 +128,10 @@ impl Collector {
         let readable_end = ends.readable(self.bound.is_stable());
         let records = pieces.iter().map(|piece| count_records(piece)).sum();
         if pieces.is_empty() && (next_offset >= readable_end || self.reads == MAX_EMPTY_READS) {
-            pieces.extend(self.last_empty.map(compressed_empty_batch));
+            pieces.extend(
+                self.last_empty
+                    .map(|last| empty_batch(last.base_offset, last.last_offset(), last.leader_epoch)),
+            );
         }
         // A later read of this answer would not notice that the marker of such a transaction is missing.
         let must_end = is_cut || read.aborted.iter().any(|aborted| aborted.last_offset >= next_offset);

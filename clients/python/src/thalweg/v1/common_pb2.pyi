@@ -198,7 +198,7 @@ ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
 
 class Error(_message.Message):
-    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index", "end_offset")
+    __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index", "end_offset", "may_fit_later")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +208,7 @@ class Error(_message.Message):
     COORDINATOR_FIELD_NUMBER: _ClassVar[int]
     RECORD_INDEX_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    MAY_FIT_LATER_FIELD_NUMBER: _ClassVar[int]
     code: ErrorCode
     message: str
     field: str
@@ -217,7 +218,8 @@ class Error(_message.Message):
     coordinator: GroupCoordinator
     record_index: int
     end_offset: int
-    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ...) -> None: ...
+    may_fit_later: bool
+    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ..., may_fit_later: bool = ...) -> None: ...
 
 class NotLeader(_message.Message):
     __slots__ = ("leader_id", "endpoint", "leader_epoch")

@@ -157,9 +157,9 @@ export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_producer, 0);
 
 /**
- * When records are due. A record can have values of its own, which come first, in the headers `thalweg-delay`
- * (milliseconds, or a number with a unit such as `10m`), `thalweg-deliver-at` (milliseconds since the Unix epoch) and
- * `thalweg-delay-id`. The values of these headers are text.
+ * When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
+ * a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
+ * `thalweg-delay-id`. Their values are text. With `due`, these headers are dropped: they may be left from an earlier delay.
  *
  * @generated from message thalweg.v1.Delay
  */
