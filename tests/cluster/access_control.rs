@@ -5,6 +5,7 @@ mod audit;
 mod authority;
 mod certificates;
 mod connections;
+mod delays;
 mod frames;
 mod http;
 pub mod kafka_logins;

@@ -24,6 +24,7 @@ mod access_control;
 mod bad_input;
 mod changing_topics;
 mod cli_contract;
+mod delays;
 mod groups;
 mod harness;
 mod http;

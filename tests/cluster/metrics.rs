@@ -66,6 +66,7 @@ fn metrics_match_the_docs() {
     producer.write(b"one\n");
     producer.line();
 
+    cluster.cli(&["produce", "orders", "--delay", "1h"]).input("later\n").run().ok();
     let _kafka = ask_with_kafkas_protocol(&cluster);
 
     let mut told: BTreeMap<String, Vec<Family>> = BTreeMap::new();
@@ -82,7 +83,10 @@ fn metrics_match_the_docs() {
         };
         let has_queue =
             is("thalweg_queue_dead_records_total", 1.0) && is("thalweg_queue_backlog_records", 1.0);
-        (has_queue && awaited.iter().all(|name| told.contains_key(*name))).then_some(())
+        (has_queue
+            && is("thalweg_delayed_records", 1.0)
+            && awaited.iter().all(|name| told.contains_key(*name)))
+        .then_some(())
     });
     let listed = listed();
     for (name, families) in &told {

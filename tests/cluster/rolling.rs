@@ -7,6 +7,7 @@
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process, by default 1 |
 //! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from: `scripts/build-release COMMIT` prints one |
 
+mod delays;
 mod kafka;
 mod load;
 mod old_clients;
@@ -29,7 +30,7 @@ use times::Times;
 const TOPIC: &str = "rolled";
 const PARTITIONS: u32 = 6;
 /// The highest feature level of the program under test.
-const NEWEST: u64 = 17;
+const NEWEST: u64 = 18;
 /// Kubernetes' grace period for brokers, as docs/guides/upgrade.md recommends.
 const BROKER_GRACE: Duration = Duration::from_secs(60);
 /// The grace period for all other processes.
@@ -181,12 +182,14 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     transactions::follow_the_level(&cluster, before, "at-the-old-level");
     queues::follow_the_level(&cluster, before, TOPIC);
     schemas::follow_the_level(&cluster, before);
+    delays::follow_the_level(&cluster, before);
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
     transactions::follow_the_level(&cluster, NEWEST, "at-the-new-level");
     queues::follow_the_level(&cluster, NEWEST, TOPIC);
     schemas::follow_the_level(&cluster, NEWEST);
+    delays::follow_the_level(&cluster, NEWEST);
     old_clients::work(&cluster, &old);
 
     for process in [Process::Coordinator(1), Process::Broker(1)] {

@@ -7,7 +7,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thalweg_client::testing::{DevServer, make_record};
@@ -15,9 +15,9 @@ use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
 use thalweg_client::trace::opentelemetry::{Context, global};
 use thalweg_client::{
     Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
-    DeliveryError, ErrorCode, Header, Isolation, Job, JobError, NewTopic, Offset, OffsetReset, PartitionId,
-    ProducerConfig, ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token,
-    TransactionError, TransactionalProducer, WorkerConfig, proto, trace,
+    Delay, DeliveryError, ErrorCode, Header, Isolation, Job, JobError, NewTopic, Offset, OffsetReset,
+    PartitionId, Producer, ProducerConfig, ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start,
+    Timestamp, Tls, Token, Transaction, TransactionError, TransactionalProducer, WorkerConfig, proto, trace,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
@@ -74,6 +74,7 @@ async fn run(mut job: Value) -> Result<(), Failure> {
     let driver = Driver { job, client: Client::connect(config).await? };
     match driver.text("job") {
         "produce" => driver.produce().with_context(context).await,
+        "commands" => driver.commands().await,
         "consume" => driver.consume().await,
         "transform" => driver.transform().await,
         "work" => driver.work().await,
@@ -162,6 +163,88 @@ async fn handle_job(job: Job) -> Result<(), JobError> {
     Ok(())
 }
 
+/// Sends all writes of a command, in the transaction if there is one, and then awaits their results.
+async fn write_all(
+    producer: &Producer,
+    transaction: Option<&Transaction<'_>>,
+    topic: &str,
+    command: &Value,
+) -> Value {
+    let mut sent = Vec::new();
+    for write in command["writes"].as_array().expect("writes") {
+        sent.push(send(producer, transaction, topic, write).await);
+    }
+    let mut results = Vec::new();
+    for one in sent {
+        results.push(async { one?.await }.await.unwrap_or_else(|Failure(failure)| failure));
+    }
+    json!({"results": results})
+}
+
+/// The names and the decoded values of a message's headers.
+fn header_pairs(message: &Value) -> Vec<(&str, Option<Vec<u8>>)> {
+    let decode = |text| BASE64_STANDARD.decode(text).expect("base64");
+    let pairs = message["headers"].as_array().into_iter().flatten();
+    pairs.map(|pair| (pair[0].as_str().expect("a name"), pair[1].as_str().map(decode))).collect()
+}
+
+fn borrowed<'a>(pairs: &'a [(&str, Option<Vec<u8>>)]) -> Vec<Header<'a>> {
+    pairs.iter().map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() }).collect()
+}
+
+/// Sends one write, and returns its result to come.
+async fn send(
+    producer: &Producer,
+    transaction: Option<&Transaction<'_>>,
+    topic: &str,
+    write: &Value,
+) -> Result<Pin<Box<dyn Future<Output = Result<Value, Failure>>>>, Failure> {
+    let decode = |text: &Value| text.as_str().map(|text| BASE64_STANDARD.decode(text).expect("base64"));
+    let messages = write["records"].as_array().map_or(std::slice::from_ref(write), Vec::as_slice);
+    let fields = Vec::from_iter(messages.iter().map(|one| (decode(&one["key"]), decode(&one["value"]))));
+    let pairs = header_pairs(write);
+    let headers = borrowed(&pairs);
+    let records = fields.iter().map(|(key, value)| ProducerRecord {
+        headers: &headers,
+        key: key.as_deref(),
+        value: value.as_deref(),
+        ..ProducerRecord::new(topic)
+    });
+    let records = Vec::from_iter(records);
+    let at = write["deliver_at_ms"].as_i64().map(|time| Delay::at(Timestamp(time)));
+    let delay = write["delay_ms"].as_u64().map(|millis| Delay::after(Duration::from_millis(millis))).or(at);
+    let (id, expected) = (write["delay_id"].as_str(), write["expected_offset"].as_i64().map(Offset));
+    let delivery = match (delay, expected, transaction) {
+        _ if (delay.is_some() && expected.is_some()) || (delay.is_none() && id.is_some()) => {
+            return Err(Failure(json!({"retriable": false, "message": "the SDK's types do not allow this"})));
+        }
+        (Some(delay), ..) => {
+            let delay = id.map_or(delay, |id| delay.id(id));
+            let stored = match transaction {
+                Some(transaction) => transaction.send_delayed(records[0], delay).await?,
+                None => producer.send_delayed(records[0], delay).await?,
+            };
+            return Ok(Box::pin(async {
+                Ok(stored
+                    .await
+                    .map(|at| json!({"partition": at.partition.get(), "offset": -1, "delay_id": at.id}))?)
+            }));
+        }
+        (None, Some(expected), Some(transaction)) => transaction.send_conditional(records, expected).await?,
+        (None, Some(expected), None) => producer.send_conditional(records, expected).await?,
+        (None, None, Some(transaction)) => transaction.send(records[0]).await?,
+        (None, None, None) => producer.send(records[0]).await?,
+    };
+    Ok(Box::pin(async {
+        let at = delivery.await.map_err(|error| {
+            let (end, Failure(mut failure)) = (error.end_offset(), error.into());
+            failure["end_offset"] = json!(end.map(Offset::get));
+            Failure(failure)
+        })?;
+        Ok(json!({"partition": at.partition.get(), "offset": at.offset.get()}))
+    }))
+}
+
 /// Registers for SIGTERM at once.
 fn terminated() -> impl Future<Output = Option<()>> {
     let mut signals = signal(SignalKind::terminate()).expect("signals can be watched");
@@ -189,13 +272,8 @@ impl Driver {
         let next_line = || tokio::task::block_in_place(|| std::io::stdin().lines().next());
         for (number, line) in std::iter::from_fn(next_line).enumerate() {
             let given: Value = serde_json::from_str(&line.expect("a line")).expect("a message in JSON");
-            let pairs = given["headers"].as_array().expect("headers").iter();
-            let pairs: Vec<_> =
-                pairs.map(|pair| (pair[0].as_str().expect("a name"), decode(&pair[1]))).collect();
-            let headers: Vec<_> = pairs
-                .iter()
-                .map(|(key, value)| Header { key: key.as_bytes(), value: value.as_deref() })
-                .collect();
+            let pairs = header_pairs(&given);
+            let headers = borrowed(&pairs);
             let (key, value) = (decode(&given["key"]), decode(&given["value"]));
             let record = ProducerRecord {
                 key: key.as_deref(),
@@ -227,6 +305,66 @@ impl Driver {
             .first_failure()
             .filter(|_| self.job["bulk"] == true)
             .map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Runs the commands on standard input: delayed and conditional writes, and the calls for delayed records.
+    async fn commands(&self) -> Result<(), Failure> {
+        let (topic, admin) = (self.text("topic"), self.client.admin());
+        let (producer, mut transactional) = (self.client.producer(ProducerConfig::default()).await?, None);
+        while let Some(line) = tokio::task::block_in_place(|| std::io::stdin().lines().next()) {
+            let command: Value = serde_json::from_str(&line.expect("a line")).expect("a command in JSON");
+            let answer = match (
+                command["command"].as_str().expect("a command"),
+                command["transaction"].as_str(),
+            ) {
+                ("write", None) => write_all(&producer, None, topic, &command).await,
+                ("write", Some(end)) => {
+                    if transactional.is_none() {
+                        transactional = Some(self.client.transactional_producer(self.text("group")).await?);
+                    }
+                    let mut transaction = transactional.as_mut().expect("it was just made").begin().await?;
+                    let answer = write_all(&producer, Some(&transaction), topic, &command).await;
+                    let has_failed = answer["results"]
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .any(|one| one["message"].is_string());
+                    if end == "commit" && !has_failed {
+                        transaction.commit().await?
+                    } else {
+                        transaction.abort().await?
+                    }
+                    answer
+                }
+                ("cancel", _) => {
+                    let ids = command["ids"].as_array().expect("ids").iter().filter_map(Value::as_str);
+                    let counts = admin.cancel_delayed(topic, ids).await?;
+                    json!({"cancelled": counts.cancelled, "too_late": counts.too_late})
+                }
+                ("count", _) => {
+                    json!({"records": admin.describe_delays(Some(topic)).await?.first().map_or(0, |counts| counts.records)})
+                }
+                _ => {
+                    let (mut request, mut all) = (
+                        proto::ListDelayedRecordsRequest { topic: topic.to_owned(), ..Default::default() },
+                        Vec::new(),
+                    );
+                    loop {
+                        let page = admin.list_delayed_records(&request).await?;
+                        all.extend(page.records.into_iter().map(|one| {
+                            let value = one.record.and_then(|record| record.value).map(|value| BASE64_STANDARD.encode(value));
+                            json!({"id": one.id, "partition": one.partition, "due_ms": one.due_ms, "value": value})
+                        }));
+                        request.page_token = page.next_page_token;
+                        if request.page_token.is_empty() {
+                            break json!({"records": all});
+                        }
+                    }
+                }
+            };
+            emit("answer", answer);
+        }
+        Ok(())
     }
 
     fn join(&self, commits: bool) -> Result<Consumer, Failure> {

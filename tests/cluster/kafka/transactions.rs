@@ -1,7 +1,10 @@
 //! Transactions in both of Kafka's protocols.
 
 use super::{Kafka, connect, start};
-use crate::harness::{Api, Cluster, Dev, Setup, Transactional, batch_of, eventually, within};
+use crate::delays::{batch_with_delays, delivered};
+use crate::harness::{
+    Api, Cluster, Dev, Setup, Transactional, batch_of, committed_values, eventually, within,
+};
 use crate::transactions::lost_outcomes::{await_committed, lose_controller};
 use kafka_wire::{
     DescribeTransactionsRequest, EndTxnRequest, OffsetFetchRequest, ProduceRequest, RequestResponsePair,
@@ -138,6 +141,49 @@ impl Producer {
 
     async fn reconnect(&mut self, dev: &Dev) {
         self.kafka = connect(&Api::connect(dev).await).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_record_counts_only_if_its_transaction_is_committed() {
+    for is_new in [true, false] {
+        let (dev, api) = start().await;
+        dev.cli(&["topic", "alter", "t", "--config", "delay.header.enable=true"]).run().ok();
+        let mut producer = Producer::open(&api, is_new, 60_000).await;
+        for (name, commits) in [("a", true), ("b", false), ("c", true)] {
+            if !is_new {
+                producer.add("t").await;
+            }
+            let (first, second) = (format!("{name}1"), format!("{name}2"));
+            for records in [&[(first.as_str(), Some("0"))][..], &[(name, None), (&second, Some("0"))]] {
+                let (producer_id, producer_epoch) =
+                    (ProducerId(producer.who.1), ProducerEpoch(producer.who.2));
+                let stamp = ProducerStamp {
+                    producer_id,
+                    producer_epoch,
+                    base_sequence: Sequence(producer.sequence),
+                    transactional: true,
+                };
+                let mut request = kafka::produce_request("t", 0, -1, batch_with_delays(stamp, records));
+                request.transactional_id = Some("a".into());
+                for _ in 0..2 {
+                    assert_eq!(codes(&producer.call(if is_new { 12 } else { 9 }, &request).await), [0; 0]);
+                }
+                producer.sequence += records.len() as i32;
+            }
+            let read = dev
+                .cli(&["consume", "t", "--from-beginning", "--until-end", "--isolation", "read_uncommitted"])
+                .run()
+                .ok()
+                .text();
+            assert!(read.lines().any(|line| line == name), "{read}");
+            assert!(!read.contains(&first), "{read}");
+            assert_eq!(producer.end(commits).await, 0);
+        }
+        delivered(|args| dev.cli(args), "t", 0);
+        let mut values = committed_values(&api, "t", 0).await;
+        values.sort_unstable();
+        assert_eq!(values, ["a", "a1", "a2", "c", "c1", "c2"]);
     }
 }
 
