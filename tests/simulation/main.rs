@@ -96,6 +96,7 @@ fn plan_of_set(seed: u64) -> Plan {
         transactions: plan.transactions || is_set("THALWEG_SIM_TRANSACTIONS"),
         queues: plan.queues || is_set("THALWEG_SIM_QUEUES"),
         schemas: plan.schemas || is_set("THALWEG_SIM_SCHEMAS"),
+        delays: plan.delays || is_set("THALWEG_SIM_DELAYS"),
         tier: plan.tier || is_set("THALWEG_SIM_TIER"),
         ..plan
     }
@@ -114,6 +115,7 @@ fn run_briefly(seeds: impl IntoIterator<Item = u64>, faults_for: Duration) {
                 || outcome.acknowledged == 0
                 || (plan.queues && outcome.deliveries == 0)
                 || (plan.schemas && outcome.schemas < 5)
+                || (plan.delays && outcome.delayed.min(outcome.conditions) < 5)
             {
                 broken.push(plan.seed);
             }
@@ -153,6 +155,7 @@ fn a_seed_can_be_replayed() {
         trace_network: true,
         queues: true,
         schemas: true,
+        delays: true,
         ..Plan::new(seed)
     };
     let (once, again, other) = (child::run(&plan(1)), child::run(&plan(1)), child::run(&plan(2)));
@@ -162,7 +165,7 @@ fn a_seed_can_be_replayed() {
 }
 
 /// The checker must find each planted bug. The stored seed of a bug is tried first. A change of the product
-/// can change every run, so the other seeds follow if that one fails.
+/// can change every run, so the other seeds follow if that one fails. `THALWEG_SIM_BUGS` can name some bugs.
 #[test]
 #[ignore = "long: needs a release build with the feature planted-bugs"]
 fn every_planted_bug_is_found() {
@@ -170,7 +173,13 @@ fn every_planted_bug_is_found() {
         panic!("this test needs `--features planted-bugs`");
     }
     // Each bug with its next seed, unless a run of the bug is under way.
-    let waiting = RefCell::new(Bug::ALL.map(|bug| (bug, planted::seed_of(bug))).to_vec());
+    let is_wanted = |bug: &Bug| {
+        env::var("THALWEG_SIM_BUGS").map_or(true, |names| names.split(',').any(|name| name == bug.name()))
+    };
+    let waiting = RefCell::new(Vec::from_iter(
+        Bug::ALL.into_iter().filter(is_wanted).map(|bug| (bug, planted::seed_of(bug))),
+    ));
+    assert!(!waiting.borrow().is_empty(), "THALWEG_SIM_BUGS names no bug");
     let unseen = RefCell::new(Vec::new());
     child::run_all(
         || waiting.borrow_mut().pop().map(|(bug, seed)| plan_of_bug(bug, seed)),
@@ -195,7 +204,8 @@ fn every_planted_bug_is_found() {
 fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
     let (profile, kinds) = planted::shown_by(bug);
     let (transactions, schemas) = (planted::needs_transactions(bug), bug == Bug::SchemaIdReturns);
-    let queues = planted::own_anomaly(bug).is_some() && !schemas;
+    let delays = planted::needs_delays(bug);
+    let queues = planted::own_anomaly(bug).is_some() && !schemas && !delays;
     Plan {
         planted: Some(bug.name().to_owned()),
         profile,
@@ -203,6 +213,7 @@ fn plan_of_bug(bug: Bug, seed: u64) -> Plan {
         groups: profile == Profile::Coordinators && !transactions && !queues && !schemas,
         queues,
         schemas,
+        delays,
         transactions,
         tier: matches!(bug, Bug::EarlyLocalDeletion | Bug::SweepAfterRestore),
         faults_for: BUG_SECONDS,
@@ -263,6 +274,8 @@ fn no_seed_shows_an_anomaly() {
         total.transactions += outcome.transactions;
         total.deliveries += outcome.deliveries;
         total.schemas += outcome.schemas;
+        total.delayed += outcome.delayed;
+        total.conditions += outcome.conditions;
         if !outcome.anomalies.is_empty() {
             broken.push(plan.seed);
             total.anomalies.extend(outcome.anomalies);
@@ -270,7 +283,7 @@ fn no_seed_shows_an_anomaly() {
     });
     println!(
         "in all: {:.2} simulated hours, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} schemas, {} anomalies",
+         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} anomalies",
         total.simulated.as_secs_f64() / 3600.0,
         total.faults,
         total.sent,
@@ -280,6 +293,8 @@ fn no_seed_shows_an_anomaly() {
         total.transactions,
         total.deliveries,
         total.schemas,
+        total.delayed,
+        total.conditions,
         total.anomalies.len()
     );
     assert_eq!(broken, [0; 0], "these seeds show anomalies");
@@ -287,12 +302,16 @@ fn no_seed_shows_an_anomaly() {
     assert!(total.transactions > 0, "no transaction was committed");
     assert!(total.deliveries > 0, "no queue has delivered a record");
     assert!(total.schemas > 0, "no schema was registered");
+    assert!(
+        total.delayed > 0 && total.conditions > 0,
+        "no record was delayed, or no conditional write has won"
+    );
 }
 
 fn describe(plan: &Plan, outcome: &Outcome) {
     println!(
         "seed {}: {} simulated seconds, {} faults, {} records sent, {} acknowledged as durable, {} read, {} offsets and {} transactions \
-         committed, {} deliveries, {} schemas, {} anomalies",
+         committed, {} deliveries, {} schemas, {} delayed records, {} conditional writes, {} anomalies",
         plan.seed,
         outcome.simulated.as_secs(),
         outcome.faults,
@@ -303,6 +322,8 @@ fn describe(plan: &Plan, outcome: &Outcome) {
         outcome.transactions,
         outcome.deliveries,
         outcome.schemas,
+        outcome.delayed,
+        outcome.conditions,
         outcome.anomalies.len()
     );
     for anomaly in outcome.anomalies.iter().take(20) {

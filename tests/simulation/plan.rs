@@ -77,6 +77,8 @@ pub struct Plan {
     pub queues: bool,
     /// Whether there are coordinators and schemas.
     pub schemas: bool,
+    /// Whether there are delayed records and conditional writes.
+    pub delays: bool,
     /// Whether there are clients with Kafka's protocol.
     pub kafka: bool,
     /// Whether the topics keep their old records in an object store.
@@ -104,6 +106,7 @@ impl Plan {
             transactions: true,
             queues: false,
             schemas: false,
+            delays: false,
             kafka: false,
             tier: false,
             planted: None,
@@ -129,7 +132,8 @@ impl Plan {
         let tier = matches!(seed % 7, 1 | 2 | 4);
         let queues = seed % 11 < 6;
         let schemas = !matches!(seed % 13, 0 | 5 | 6 | 9 | 10);
-        Plan { profile, kinds, groups, transactions, queues, schemas, kafka, tier, ..Plan::new(seed) }
+        let delays = !matches!(seed % 17, 0 | 5 | 6 | 9 | 10 | 13);
+        Plan { profile, kinds, groups, transactions, queues, schemas, delays, kafka, tier, ..Plan::new(seed) }
     }
 
     /// Returns whether a topic with plain records is deleted and created again. Its checker needs to know which
@@ -162,6 +166,7 @@ impl Plan {
             transactions,
             queues,
             schemas,
+            delays,
             kafka,
             tier,
             planted,
@@ -171,7 +176,7 @@ impl Plan {
         json!({
             "seed": seed, "faults_for": faults_for.as_secs(), "controllers": controllers, "brokers": brokers,
             "profile": profile.name(), "kinds": kinds, "groups": groups, "transactions": transactions,
-            "queues": queues, "schemas": schemas, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
+            "queues": queues, "schemas": schemas, "delays": delays, "kafka": kafka, "tier": tier, "planted": planted, "trace_network": trace_network,
         })
         .to_string()
     }
@@ -194,6 +199,7 @@ impl Plan {
             transactions: value["transactions"].as_bool()?,
             queues: value["queues"].as_bool()?,
             schemas: value["schemas"].as_bool()?,
+            delays: value["delays"].as_bool()?,
             kafka: value["kafka"].as_bool()?,
             tier: value["tier"].as_bool()?,
             planted: value["planted"].as_str().map(str::to_owned),
@@ -223,6 +229,10 @@ pub struct Outcome {
     pub deliveries: u64,
     /// Number of ids that registrations of schemas have answered.
     pub schemas: u64,
+    /// Number of delayed records that were delivered.
+    pub delayed: u64,
+    /// Number of conditional writes that have won.
+    pub conditions: u64,
     /// Anomalies, one sentence each.
     pub anomalies: Vec<String>,
     /// Hash of all events.
@@ -244,6 +254,8 @@ impl Outcome {
             transactions,
             deliveries,
             schemas,
+            delayed,
+            conditions,
             anomalies,
             digest,
             events,
@@ -251,7 +263,7 @@ impl Outcome {
         json!({
             "simulated": simulated.as_millis() as u64, "faults": faults, "sent": sent, "acknowledged": acknowledged,
             "read": read, "commits": commits, "transactions": transactions, "deliveries": deliveries, "schemas": schemas,
-            "anomalies": anomalies, "digest": digest, "events": events,
+            "delayed": delayed, "conditions": conditions, "anomalies": anomalies, "digest": digest, "events": events,
         })
         .to_string()
     }
@@ -270,6 +282,8 @@ impl Outcome {
             transactions: number("transactions")?,
             deliveries: number("deliveries")?,
             schemas: number("schemas")?,
+            delayed: number("delayed")?,
+            conditions: number("conditions")?,
             anomalies: value["anomalies"]
                 .as_array()?
                 .iter()

@@ -36,6 +36,11 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
         Bug::TrustsAbortIndex => (Profile::Files, &[FaultKind::DerivedFile]),
         Bug::LostMarkerStays | Bug::NextMarkerDecides => (Profile::Files, &[FaultKind::UncleanElection]),
         Bug::SameProducerIds => (Profile::Replaced, &[]),
+        Bug::DelayTrustsClock => (Profile::Files, &[FaultKind::WrongClock]),
+        Bug::DeliveryNotRepeated
+        | Bug::DeliveryWithNewEpoch
+        | Bug::CancelTooLate
+        | Bug::ConditionIgnoresUncommitted => (Profile::Mixed, &[]),
         Bug::TokenIsEnough | Bug::EarlyLocalDeletion => (Profile::Mixed, &[]),
         Bug::SweepAfterRestore => {
             (Profile::Restores, &[FaultKind::LostControllers, FaultKind::OldControllers])
@@ -86,7 +91,16 @@ pub fn needs_transactions(bug: Bug) -> bool {
     )
 }
 
-/// Returns the anomaly that a bug of queues or schemas must cause.
+/// Returns whether only delayed records or conditional writes can reveal a bug.
+pub fn needs_delays(bug: Bug) -> bool {
+    use Kind::{DeliveredAfterCancellation, DoubledDelayed, Early, LostDelayed, TwoWinners};
+    matches!(
+        own_anomaly(bug),
+        Some(Early | LostDelayed | DoubledDelayed | DeliveredAfterCancellation | TwoWinners)
+    )
+}
+
+/// Returns the anomaly that a bug of queues, schemas, delays or conditions must cause.
 pub fn own_anomaly(bug: Bug) -> Option<Kind> {
     match bug {
         Bug::QueueForgetsExpired => Some(Kind::Undelivered),
@@ -94,6 +108,11 @@ pub fn own_anomaly(bug: Bug) -> Option<Kind> {
         Bug::QueueForgetsLocks => Some(Kind::LockedTwice),
         Bug::QueueRetryFreesKey => Some(Kind::OutOfKeyOrder),
         Bug::SchemaIdReturns => Some(Kind::IdGivenTwice),
+        Bug::DelayTrustsClock => Some(Kind::Early),
+        Bug::DeliveryNotRepeated => Some(Kind::LostDelayed),
+        Bug::DeliveryWithNewEpoch => Some(Kind::DoubledDelayed),
+        Bug::CancelTooLate => Some(Kind::DeliveredAfterCancellation),
+        Bug::ConditionIgnoresUncommitted => Some(Kind::TwoWinners),
         _ => None,
     }
 }

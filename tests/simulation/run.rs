@@ -140,10 +140,11 @@ fn drive(plan: &Plan) -> Outcome {
     let history = run_state.history.borrow();
     let transactions = run_state.transactions.borrow();
     trace::add(&format!(
-        "{history:?}{:?}{transactions:?}{:?}{:?}",
+        "{history:?}{:?}{transactions:?}{:?}{:?}{:?}",
         run_state.lives.borrow(),
         run_state.queues.borrow(),
-        run_state.schemas.borrow()
+        run_state.schemas.borrow(),
+        run_state.delays.borrow()
     ));
     let (digest, events) = trace::digest();
     let acknowledged = |send: &&crate::checker::Send| matches!(send.outcome, SendOutcome::Ok { .. });
@@ -159,6 +160,8 @@ fn drive(plan: &Plan) -> Outcome {
         transactions: transactions.commits() as u64,
         deliveries: run_state.queues.borrow().deliveries.len() as u64,
         schemas: BTreeSet::from_iter(&run_state.schemas.borrow().named).len() as u64,
+        delayed: run_state.delays.borrow().end.as_ref().map_or(0, |end| end.delivered.len() as u64),
+        conditions: run_state.delays.borrow().end.as_ref().map_or(0, |end| end.written.len() as u64),
         anomalies,
         digest,
         events,

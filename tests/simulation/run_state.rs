@@ -123,6 +123,8 @@ pub struct RunState {
     pub queues: RefCell<Queues>,
     /// The events of the schema registry.
     pub schemas: RefCell<checker::Schemas>,
+    /// The events of delayed records and conditional writes.
+    pub delays: RefCell<checker::Delays>,
     /// The topics besides [`TRANSACTION_TOPICS`] to which transactions write.
     pub side_topics: Vec<Topic>,
     /// What went wrong with the rights of the guest.
@@ -155,6 +157,7 @@ impl RunState {
             transactions: RefCell::default(),
             queues: RefCell::default(),
             schemas: RefCell::default(),
+            delays: RefCell::default(),
             side_topics,
             rights: RefCell::default(),
             sets_aside: Cell::new(false),
@@ -230,6 +233,7 @@ impl RunState {
         found.extend(self.transactions.borrow().check());
         found.extend(self.queues.borrow().check());
         found.extend(self.schemas.borrow().check());
+        found.extend(self.delays.borrow().check());
         found.extend(self.rights.borrow().iter().cloned());
         found
     }

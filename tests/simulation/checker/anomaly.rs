@@ -60,6 +60,16 @@ pub enum Kind {
     IdGivenTwice,
     /// A topic with validation has accepted an invalid record, or refused a valid one.
     WrongValidation,
+    /// A delayed record was read before its time.
+    Early,
+    /// A delayed record that was acknowledged is neither in its topic nor waiting.
+    LostDelayed,
+    /// A delayed record or a conditional write is there twice.
+    DoubledDelayed,
+    /// A delayed record is there although its cancellation was answered.
+    DeliveredAfterCancellation,
+    /// A conditional write is in the log although another record came first.
+    TwoWinners,
     /// A broker let a client read without the right.
     ForbiddenRead,
     /// A broker let a client write without the right.
@@ -100,6 +110,11 @@ impl Kind {
             Kind::CopiedTwice => "copied-twice",
             Kind::IdGivenTwice => "id-given-twice",
             Kind::WrongValidation => "wrong-validation",
+            Kind::Early => "early",
+            Kind::LostDelayed => "lost-delayed",
+            Kind::DoubledDelayed => "doubled-delayed",
+            Kind::DeliveredAfterCancellation => "delivered-after-cancellation",
+            Kind::TwoWinners => "two-winners",
             Kind::ForbiddenRead => "forbidden-read",
             Kind::ForbiddenWrite => "forbidden-write",
             Kind::RefusedRight => "refused-right",

@@ -8,6 +8,7 @@
 mod anomaly;
 mod check;
 mod check_groups;
+mod delays;
 #[cfg(test)]
 mod group_tests;
 mod groups;
@@ -25,6 +26,7 @@ mod transactions;
 pub use anomaly::{Anomaly, Kind};
 pub use check::check;
 pub use check_groups::behind;
+pub use delays::{Delayed, Delays, DelaysAtEnd, Known};
 pub use groups::{CommitId, Group, Hold, HoldId, OffsetRead};
 pub use history::{Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value, Watermark};
 pub use lives::{Life, Lives, Reading, send as new_send};

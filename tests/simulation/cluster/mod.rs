@@ -14,7 +14,7 @@ pub use store::Health;
 use crate::dice::Dice;
 use crate::plan::{Plan, Profile};
 use crate::run_state::{Phase, RunState, TOPICS, TRANSACTION_TOPICS, Topic, UNCLEAN};
-use crate::workload::{self, read::View};
+use crate::workload::{self, conditions::COUNTER, delays::LATER, read::View};
 use controller::ControllerNode;
 use coordinator::CoordinatorNode;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::BrokerEpoch;
 use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_log::storage::SimStorage;
 use thalweg_raft::MemDisk;
@@ -122,6 +122,7 @@ impl Cluster {
                 transactions: plan.transactions,
                 queues: plan.queues,
                 schemas: plan.schemas,
+                delays: plan.delays,
                 recreated_topic: plan.recreates_topics(),
                 kafka: plan
                     .kafka
@@ -245,11 +246,12 @@ impl Cluster {
             let image = running.metadata.snapshot();
             let is_in_sync =
                 |topic: &TopicImage| topic.partitions.iter().all(|one| one.isr.len() == one.replicas.len());
-            let internal = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC]
-                .into_iter()
-                .filter_map(|topic| image.topic(topic));
+            let others =
+                [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC, DELAYED_TOPIC, LATER.name, COUNTER.name]
+                    .into_iter()
+                    .filter_map(|topic| image.topic(topic));
             self.topics.iter().all(|topic| image.topic(topic.name).is_some_and(|topic| is_in_sync(topic)))
-                && internal.into_iter().all(|topic| is_in_sync(topic))
+                && others.into_iter().all(|topic| is_in_sync(topic))
         })
     }
 
@@ -287,6 +289,7 @@ struct Work {
     transactions: bool,
     queues: bool,
     schemas: bool,
+    delays: bool,
     /// Whether a topic is deleted and created again.
     recreated_topic: bool,
     /// Whether controllers are lost or restored.
@@ -306,6 +309,7 @@ impl Work {
             transactions,
             queues,
             schemas,
+            delays,
             recreated_topic,
             restores,
             kafka,
@@ -321,6 +325,9 @@ impl Work {
             if schemas {
                 workload::schemas::create(&run_state, &bootstrap).await;
             }
+            if delays {
+                workload::delays::create(&run_state, &bootstrap, brokers).await;
+            }
             run_state.enter(Phase::Faults);
         }
         let producing = tokio::task::spawn_local(workload::produce(Rc::clone(&run_state), bootstrap.clone()));
@@ -334,6 +341,15 @@ impl Work {
             workload::queue::start(&run_state, &bootstrap, kafka.as_deref(), extras, index);
         }
         let mut others = Vec::new();
+        if delays {
+            others.extend(workload::delays::start(
+                &run_state,
+                &bootstrap,
+                kafka.as_deref(),
+                transactions,
+                index,
+            ));
+        }
         if schemas {
             others.push(tokio::task::spawn_local(workload::schemas::work(
                 Rc::clone(&run_state),
@@ -405,6 +421,9 @@ impl Work {
             }
             if schemas {
                 workload::schemas::drain(&run_state, &bootstrap).await;
+            }
+            if delays {
+                workload::delays::drain(&run_state, &bootstrap).await;
             }
             run_state.enter(Phase::Settle);
             if groups {

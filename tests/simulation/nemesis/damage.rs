@@ -3,8 +3,11 @@
 use crate::dice::Dice;
 use crate::kinds::FaultKind;
 use crate::run_state::all_partitions;
+use crate::workload::conditions::COUNTER;
+use crate::workload::delays::LATER;
 use std::io;
 use std::path::{Path, PathBuf};
+use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_log::storage::{DiskCopy, OpenMode, SimStorage, Storage};
 
 /// Data folder of a simulated broker.
@@ -48,8 +51,7 @@ pub fn damage(
     if kind == FaultKind::DerivedFile {
         return damage_derived(disk, dice).expect("the files are there");
     }
-    let mut folders: Vec<PathBuf> =
-        all_partitions().map(|(_, topic, index)| Path::new(DATA).join(format!("{topic}-{index}"))).collect();
+    let mut folders = folders(disk);
     while !folders.is_empty() {
         let folder = folders.swap_remove(dice.below(folders.len() as u64) as usize);
         // Ignore partitions that the broker does not have.
@@ -59,6 +61,15 @@ pub fn damage(
         }
     }
     None
+}
+
+/// The folders that can be damaged: those of the usual topics, and those for delays and conditions if the disk has them.
+fn folders(disk: &SimStorage) -> Vec<PathBuf> {
+    let folder = |topic: &str, index: i32| Path::new(DATA).join(format!("{topic}-{index}"));
+    let more =
+        [folder(DELAYED_TOPIC, 0), folder(DELAYED_TOPIC, 1), folder(LATER.name, 0), folder(COUNTER.name, 0)];
+    let more = more.into_iter().filter(|folder| disk.list(folder).is_ok_and(|files| !files.is_empty()));
+    all_partitions().map(|(_, topic, index)| folder(topic, index)).chain(more).collect()
 }
 
 fn damage_one(
@@ -114,8 +125,7 @@ fn damage_one(
 fn damage_derived(disk: &SimStorage, dice: &mut Dice) -> io::Result<Option<String>> {
     const DERIVED: [&str; 4] = ["index", "snapshot", "leader-epoch-checkpoint", "partition.metadata"];
     let mut done = Vec::new();
-    for (_, topic, index) in all_partitions() {
-        let folder = Path::new(DATA).join(format!("{topic}-{index}"));
+    for folder in folders(disk) {
         let mut names: Vec<String> =
             disk.list(&folder).unwrap_or_default().into_iter().map(|entry| entry.name).collect();
         names.retain(|name| DERIVED.iter().any(|end| name.ends_with(end)));

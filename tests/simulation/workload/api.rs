@@ -13,6 +13,7 @@ use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
@@ -23,6 +24,18 @@ use tonic::{Request, Response, Status};
 
 /// Time limit for an answer, in addition to the time that the server may hold the call.
 const TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Sends a request to a service of the current broker.
+macro_rules! call {
+    ($api:expr, $service:ident.$method:ident($request:expr)) => {
+        $api.within(
+            std::time::Duration::ZERO,
+            $api.$service().$method($crate::workload::api::deadline($request)),
+        )
+        .await
+    };
+}
+pub(super) use call;
 
 /// A client's access to the brokers. After a failure, it uses the next broker.
 pub struct Api {
@@ -72,6 +85,11 @@ impl Api {
     /// Returns the schema service of the current broker.
     pub fn schemas(&self) -> SchemaServiceClient<KnownChannel> {
         SchemaServiceClient::new(self.channel())
+    }
+
+    /// Returns the service for delayed records of the current broker.
+    pub fn delays(&self) -> DelayServiceClient<KnownChannel> {
+        DelayServiceClient::new(self.channel())
     }
 
     /// Returns the admin service of the current broker.

@@ -2,6 +2,8 @@
 
 mod admin;
 mod api;
+pub mod conditions;
+pub mod delays;
 mod drain;
 mod group;
 pub mod http;

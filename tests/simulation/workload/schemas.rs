@@ -1,6 +1,6 @@
 //! Registers, reads and deletes schemas, and writes records that a topic validates.
 
-use super::api::{Api, deadline};
+use super::api::{Api, call};
 use crate::checker::Value;
 use crate::run_state::{Phase, RunState};
 use std::rc::Rc;
@@ -14,13 +14,6 @@ pub const TYPED: &str = "typed";
 /// Its subject comes first.
 const SUBJECTS: [&str; 3] = ["typed-value", "one", "other"];
 const PAUSE: Duration = Duration::from_millis(500);
-
-/// Sends a request to a service of the current broker.
-macro_rules! call {
-    ($api:expr, $service:ident.$method:ident($request:expr)) => {
-        $api.within(Duration::ZERO, $api.$service().$method(deadline($request))).await
-    };
-}
 
 /// Creates the registry and the topic. Retries until both exist.
 pub async fn create(run_state: &RunState, bootstrap: &[String]) {

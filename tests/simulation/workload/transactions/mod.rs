@@ -6,7 +6,7 @@ mod copy;
 mod drain;
 mod kafka;
 mod producer;
-mod sdk;
+pub(super) mod sdk;
 mod side;
 mod write;
 
