@@ -256,7 +256,8 @@ impl Dispatcher {
         let pauses = pauses.filter(|at| *at > now);
         let epoch = self.held.iter().any(|held| held.lane.window.needs_epoch());
         let epoch = epoch.then_some(self.epoch_not_before).filter(|at| *at > now);
-        pauses.chain(epoch).fold(self.next_expiry.min(self.next_metadata), Instant::min)
+        let metadata = self.refresh.is_none().then_some(self.next_metadata);
+        pauses.chain(epoch).chain(metadata).fold(self.next_expiry, Instant::min)
     }
 }
 
