@@ -623,8 +623,9 @@ const file_thalweg_v1_delay_proto_rawDesc = "" +
 	"\fDelayService\x12W\n" +
 	"\x0eDescribeDelays\x12!.thalweg.v1.DescribeDelaysRequest\x1a\".thalweg.v1.DescribeDelaysResponse\x12c\n" +
 	"\x12ListDelayedRecords\x12%.thalweg.v1.ListDelayedRecordsRequest\x1a&.thalweg.v1.ListDelayedRecordsResponse\x12i\n" +
-	"\x14CancelDelayedRecords\x12'.thalweg.v1.CancelDelayedRecordsRequest\x1a(.thalweg.v1.CancelDelayedRecordsResponseBN\n" +
-	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
+	"\x14CancelDelayedRecords\x12'.thalweg.v1.CancelDelayedRecordsRequest\x1a(.thalweg.v1.CancelDelayedRecordsResponseBZ\n" +
+	"\x0edev.thalweg.v1B\n" +
+	"DelayProtoP\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
 	file_thalweg_v1_delay_proto_rawDescOnce sync.Once
