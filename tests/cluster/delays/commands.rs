@@ -164,7 +164,8 @@ async fn http_delays_lists_and_cancels() {
         ("POST /topics/t/records?delay=2y", 400),
         ("POST /topics/t/records?delay=400d", 400),
         ("POST /topics/t/records?delay_id=a", 400),
-        ("POST /topics/t/records?delay=1s&header=thalweg-delay:soon", 400),
+        // The header may be left from an earlier delay, and does not count.
+        ("POST /topics/t/records?delay=1s&header=thalweg-delay:soon", 200),
         ("POST /topics/t/records?delay=1s&partition=0&expect_offset=0", 400),
         ("POST /topics/t/records?delay=1s&partition=9", 404),
         ("POST /topics/u/records?delay=1s", 404),

@@ -54,7 +54,7 @@ impl Lane {
             self.reroute.pause |= answer == Answer::Retry;
             self.reroute.refresh |= error.retriable() == Retriable::AfterRefresh;
         }
-        let is_in_doubt = self.window.doubt_oldest(error.maybe_written());
+        let is_in_doubt = self.window.doubt_oldest(answer == Answer::Retry && error.maybe_written());
         let verdict = self.window.answer(answer);
         // Pause, so that a leader that refuses each new epoch is not asked without end.
         self.reroute.pause |= self.window.needs_epoch();
