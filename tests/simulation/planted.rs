@@ -63,12 +63,12 @@ pub fn shown_by(bug: Bug) -> (Profile, &'static [FaultKind]) {
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
         Bug::MarkerBeforeDecision => 22,
-        Bug::WriteWithoutJoining => 10,
+        Bug::WriteWithoutJoining => 17,
         Bug::NextMarkerDecides => 15,
-        Bug::MoveBeforeGivenBack => 8,
-        Bug::UnfencedOwner | Bug::AckBeforeSync => 7,
+        Bug::MoveBeforeGivenBack => 9,
+        Bug::AckBeforeSync => 8,
+        Bug::UnfencedOwner | Bug::LostMarkerStays => 7,
         Bug::CommitBeforeDurable => 6,
-        Bug::LostMarkerStays => 5,
         Bug::HighWatermarkAhead | Bug::FollowerServesUncommitted => 3,
         Bug::CommitOfAnybody | Bug::InSyncWithoutEnd | Bug::TrustsAbortIndex | Bug::TopicKnownByName => 2,
         _ => 1,
