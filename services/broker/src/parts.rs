@@ -26,7 +26,7 @@ use thalweg_partition::repair::ScanCounts;
 use thalweg_partition::replicas::{HandOverRequests, IsrChecks, ReplicaManager};
 use thalweg_partition::tier::{RemoteStore, TierContext};
 use thalweg_partition::upkeep::CleanerCounts;
-use thalweg_runtime::{Dialer, Shutdown};
+use thalweg_runtime::{Dialer, Supervisor};
 
 /// The parts of one broker. Only its start, its stop and its metrics see all of them.
 pub struct Parts {
@@ -84,9 +84,9 @@ impl Parts {
         metadata: Arc<MetadataStore>,
         replicas: Arc<ReplicaManager>,
         dialer: Dialer,
-        shutdown: Shutdown,
+        supervisor: &Supervisor,
     ) -> Arc<Parts> {
-        let config = Arc::new(config);
+        let (config, shutdown) = (Arc::new(config), supervisor.shutdown().clone());
         let answers = ByteBudget::new(config.limits.fetch_answers_bytes);
         let flushes = FlushTimes::of(replicas.logs());
         let connections = Arc::new(Connections::new(dialer.clone()));
@@ -154,7 +154,7 @@ impl Parts {
             access: Arc::clone(&access),
             transactions: Arc::clone(&transactions),
             schemas: Arc::new(Schemas::new(&local, &coordinators)),
-            delays: Arc::new(Delays::new(&transactions)),
+            delays: Arc::new(Delays::new(&transactions, supervisor)),
             leases: Default::default(),
         });
         let forwarder = Arc::new(Forwarder {

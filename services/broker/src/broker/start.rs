@@ -213,7 +213,7 @@ async fn join_cluster(
         supervisor.spawn_critical("commits", upkeep::run_committers(Arc::clone(&logs), shutdown.clone()));
     }
     let (listen, internal_listen) = (public.address, internal.address);
-    let parts = Parts::new(config, clock, link, metadata, replicas, dialer, shutdown);
+    let parts = Parts::new(config, clock, link, metadata, replicas, dialer, supervisor);
     let mut reporter = Reporter::new(Arc::clone(&parts.reports), lost, outdated);
     // This must happen before the first heartbeat, so that the controllers have the report when the broker
     // becomes active.

@@ -24,11 +24,14 @@ use thalweg_core::metadata::features::DELAYS_LEVEL;
 use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_partition::Engine;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::Supervisor;
 
 /// The delayed records on one broker.
 pub struct Delays {
     engine: Arc<Engine>,
     transactions: Arc<Transactions>,
+    /// Runs the deliveries of each shard.
+    supervisor: Supervisor,
     /// The shards that this broker leads.
     shards: Mutex<BTreeMap<i32, Arc<LedShard>>>,
     /// The records that its shards have delivered.
@@ -39,10 +42,11 @@ pub struct Delays {
 
 impl Delays {
     /// Starts no task.
-    pub fn new(transactions: &Arc<Transactions>) -> Delays {
+    pub fn new(transactions: &Arc<Transactions>, supervisor: &Supervisor) -> Delays {
         Delays {
             engine: Arc::clone(&transactions.engine),
             transactions: Arc::clone(transactions),
+            supervisor: supervisor.clone(),
             shards: Mutex::default(),
             delivered: AtomicU64::new(0),
             cancelled: AtomicU64::new(0),
@@ -66,9 +70,10 @@ impl Delays {
         let shard = Arc::new(LedShard::new(Arc::clone(&self.engine), partition)?);
         shards.insert(number, Arc::clone(&shard));
         let (delays, led) = (Arc::clone(self), Arc::clone(&shard));
-        tokio::spawn(async move {
+        self.supervisor.spawn(format!("delay-shard-{number}"), async move {
             deliver::run(&delays, &led).await;
-            delays.shards().retain(|_, other| !Arc::ptr_eq(other, &led));
+            // During a shutdown the shard stays, so that its last calls share one state.
+            delays.shards().retain(|_, shard| shard.role().is_ok());
         });
         Ok(shard)
     }
