@@ -7,9 +7,15 @@ mod requests;
 
 pub use requests::batch_with_delays;
 
-use crate::harness::{Cli, eventually};
+use crate::harness::{Api, Cli, Cluster, eventually};
+use crate::kafka::Kafka;
+use bytes::Bytes;
+use kafka_wire::MetadataRequest;
 use serde_json::Value;
 use std::time::{SystemTime, UNIX_EPOCH};
+use thalweg_proto::internal::v1::delay_shard_service_client::DelayShardServiceClient;
+use thalweg_tests::kafka_message as message;
+use tonic::transport::Channel;
 
 /// The present time, in milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
@@ -45,4 +51,17 @@ pub fn delivered(cli: impl Fn(&[&str]) -> Cli, topic: &str, left: u64) -> Vec<Va
             .then_some(())
     });
     json_lines(cli(&["consume", topic, "--from-beginning", "--until-end"]))
+}
+
+/// A client for the calls that other brokers send to this one.
+pub async fn shard_client(cluster: &mut Cluster, broker: i32) -> DelayShardServiceClient<Channel> {
+    DelayShardServiceClient::new(Api::at(&cluster.broker(broker).flag("--internal-listen")).await.channel)
+}
+
+/// The id of a topic, as those calls need it.
+pub async fn topic_id(kafka: &mut Kafka, name: &str) -> Bytes {
+    let topics = kafka.call(12, &message!(MetadataRequest { topics: None })).await.unwrap().topics;
+    Bytes::copy_from_slice(
+        topics.iter().find(|topic| topic.name.as_deref() == Some(name)).unwrap().topic_id.as_bytes(),
+    )
 }

@@ -5149,6 +5149,10 @@ pub struct StoreDelayedRequest {
     /// The transactional id, if the batch belongs to a transaction.
     #[prost(string, tag = "7")]
     pub transactional_id: ::prost::alloc::string::String,
+    /// If the producer's transactions may share an epoch: the number of its last marker while this one was open. The
+    /// batch is refused if a later transaction has begun.
+    #[prost(int32, optional, tag = "8")]
+    pub open_after: ::core::option::Option<i32>,
 }
 /// The records are stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6339,6 +6343,9 @@ pub struct ReadReplicaResponse {
     /// With is_for_upload: the aborted transactions in the batches, encoded as in a bundle of the object store.
     #[prost(bytes = "bytes", tag = "9")]
     pub aborted: ::prost::bytes::Bytes,
+    /// As in PartitionEnd, if the offset is below the first one of the log.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub deleted_delivery: ::prost::bytes::Bytes,
 }
 /// A message of a follower. Several fields may be set. They are processed in the order of their numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6482,6 +6489,10 @@ pub struct BatchTrace {
 /// The reason why a slot is closed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionEnd {
+    /// With out_of_range or uploaded_end: a producer snapshot with the last delivery of delayed records, if that is below
+    /// the follower's new start.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub deleted_delivery: ::prost::bytes::Bytes,
     /// The reason.
     #[prost(oneof = "partition_end::Reason", tags = "1, 2, 3, 4")]
     pub reason: ::core::option::Option<partition_end::Reason>,

@@ -120,6 +120,9 @@ impl ProducerId {
     /// The batch does not come from an idempotent producer.
     pub const NONE: ProducerId = ProducerId(-1);
 
+    /// The ids with which shards deliver delayed records.
+    pub const OF_DELIVERIES: std::ops::Range<i64> = 7 << 48..1 << 51;
+
     /// The ids that stand for the `write_id` of a conditional write. No producer gets them.
     pub const OF_WRITES: std::ops::Range<i64> = 1 << 51..1 << 52;
 
@@ -129,6 +132,17 @@ impl ProducerId {
     /// Whether only one principal, or only the producer of one transactional id, may write with this id.
     pub fn has_owner(self) -> bool {
         ProducerId::OWNED.contains(&self.0)
+    }
+
+    /// The id in [`OF_DELIVERIES`](Self::OF_DELIVERIES) that a hash selects.
+    pub fn for_deliveries(hash: u64) -> ProducerId {
+        let ids = ProducerId::OF_DELIVERIES;
+        ProducerId(ids.start + (hash % ids.end.abs_diff(ids.start)).cast_signed())
+    }
+
+    /// Whether a shard delivers delayed records with this id.
+    pub fn is_for_deliveries(self) -> bool {
+        ProducerId::OF_DELIVERIES.contains(&self.0)
     }
 
     /// Whether this is the id of an idempotent producer.

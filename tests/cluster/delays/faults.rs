@@ -1,9 +1,16 @@
 //! Delayed records when brokers and controllers fail, and when their shards are compacted.
 
-use super::{delivered, now_ms, texts, waiting};
-use crate::harness::{Cluster, Dev, copy_folder, eventually, segments};
+use super::{batch_with_delays, delivered, now_ms, shard_client, texts, topic_id, waiting};
+use crate::harness::{Api, Cluster, Dev, Setup, copy_folder, eventually, fetch_request, segments, within};
+use crate::kafka::connect;
+use bytes::Bytes;
 use std::fs;
 use thalweg_client::{Client, Delay, ProducerConfig, Record, Timestamp};
+use thalweg_core::batch::ProducerStamp;
+use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
+use thalweg_proto::internal::v1::{AppendDueRequest, StoreDelayedRequest};
+use thalweg_proto::v1;
+use thalweg_tests::kafka::{codes, produce_request};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -44,6 +51,92 @@ async fn each_record_comes_once_and_in_order_while_all_brokers_are_killed_in_tur
             own.map(|record| record["value"].as_str().unwrap().parse::<i64>().unwrap())
                 .eq((partition..RECORDS).step_by(3))
         );
+    }
+}
+
+/// Starts a cluster with one shard, and with the topic `t` on broker 1.
+async fn start_with_one_shard(brokers: i32) -> (Cluster, Api) {
+    let cluster = Cluster::start_with(Setup {
+        controllers: 1,
+        brokers,
+        controller_flags: vec!["--offsets-topic-partitions=1", "--offsets-topic-replication-factor=1"],
+        broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
+        ..Setup::default()
+    });
+    let api = cluster.api(1).await;
+    api.create_topic("t", 1, &[("delay.header.enable", "true")]).await;
+    cluster.cli(&["topic", "reassign", "t", "--replicas", "1", "--wait"]).run().ok();
+    (cluster, api)
+}
+
+/// Has the first record delivered to `t`, and returns its batch.
+async fn first_delivery(cluster: &Cluster, api: &Api) -> Bytes {
+    cluster.cli(&["produce", "t", "--delay", "0s"]).input("first\n").run().ok();
+    delivered(|args| cluster.cli(args), "t", 0);
+    let fetch = v1::FetchRequest { format: v1::RecordFormat::Batches.into(), ..fetch_request("t", 0, 0) };
+    let data = api.consumer.clone().fetch(fetch).await.unwrap().into_inner().partitions.remove(0).data;
+    let Some(v1::partition_data::Data::RecordBatches(batch)) = data else { panic!("{data:?}") };
+    batch
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_delivered_batch_is_not_taken_for_a_delivery_to_its_new_partition() {
+    let (cluster, api) = start_with_one_shard(1).await;
+    api.create_topic("copy", 1, &[]).await;
+    api.produce_batch("copy", 0, first_delivery(&cluster, &api).await).await.unwrap();
+    cluster.cli(&["produce", "copy", "--delay", "0s"]).input("own\n").run().ok();
+    assert_eq!(texts(&delivered(|args| cluster.cli(args), "copy", 0), "value"), ["first", "own"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_with_the_sequences_of_a_failed_one_is_stored() {
+    let (mut cluster, api) = start_with_one_shard(1).await;
+    first_delivery(&cluster, &api).await;
+    let stamp = ProducerStamp {
+        producer_id: ProducerId(api.init_producer(None).await.0),
+        producer_epoch: ProducerEpoch(0),
+        base_sequence: Sequence(0),
+        transactional: false,
+    };
+    let batch = |value| batch_with_delays(stamp, &[(value, Some("1h"))]);
+    // The partition's leader has stored a batch and its retry in the shard, and has failed to append them.
+    let mut kafka = connect(&api).await;
+    let (topic_id, mut shard) = (topic_id(&mut kafka, "t").await, shard_client(&mut cluster, 1).await);
+    for value in ["failed", "failed"] {
+        let (topic, topic_id, batch) = ("t".into(), topic_id.clone(), batch(value));
+        shard
+            .store_delayed(StoreDelayedRequest { topic, topic_id, batch, ..Default::default() })
+            .await
+            .unwrap();
+    }
+    let answer = kafka.call(9, &produce_request("t", 0, -1, batch("next"))).await.unwrap();
+    assert_eq!(codes(&answer), [0; 0]);
+    assert_eq!(texts(&waiting(cluster.cli(&[]), "t"), "value"), ["failed", "next"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_new_replica_recognises_the_last_delivery_although_it_is_deleted() {
+    let (mut cluster, api) = start_with_one_shard(2).await;
+    let batch = first_delivery(&cluster, &api).await;
+    api.produce_values("t", 0, &["a", "b"]).await.unwrap();
+    // The log starts inside a batch, and then after it.
+    for (start, broker) in [("2", 2), ("3", 1)] {
+        cluster.cli(&["topic", "trim", "t", "--partition", "0", "--offset", start]).run().ok();
+        cluster.cli(&["topic", "reassign", "t", "--replicas", &broker.to_string(), "--wait"]).run().ok();
+        cluster.broker(broker).kill();
+        cluster.broker(broker).start();
+        cluster.await_in_sync("t");
+        // A shard that was down in the middle of the delivery does this.
+        let again = AppendDueRequest { topic: "t".into(), batch: batch.clone(), ..Default::default() };
+        let client = shard_client(&mut cluster, broker).await;
+        let repeat = async {
+            while client.clone().append_due(again.clone()).await.is_err() {
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        within("the repeated delivery", repeat).await;
+        assert_eq!(cluster.api(broker).await.end_offset("t", 0).await, 3);
     }
 }
 

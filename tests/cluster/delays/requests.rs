@@ -180,3 +180,19 @@ async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_
     dev.stop();
     crate::harness::dump_verify_all(dev.data_dir());
 }
+
+#[test]
+fn thousands_of_records_with_one_id_are_listed_in_order_and_cancelled() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    let numbers = Vec::from_iter((0..5_000).map(|number| number.to_string()));
+    for (id, delay) in [("late", "2h"), ("early", "1h")] {
+        dev.cli(&["produce", "t", "--delay", delay, "--delay-id", id]).input(numbers.join("\n")).run().ok();
+    }
+    let with_id = super::json_lines(dev.cli(&["delayed", "list", "t", "--id", "late", "--limit", "0"]));
+    assert_eq!(texts(&with_id, "value"), numbers);
+    dev.cli(&["delayed", "cancel", "t", "late"]).run().ok();
+    assert_eq!(texts(&waiting(dev.cli(&[]), "t"), "delay_id"), ["early"; 5_000]);
+    dev.cli(&["delayed", "cancel", "t", "--all"]).run().ok();
+    assert_eq!(waiting(dev.cli(&[]), "t").len(), 0);
+}

@@ -1,7 +1,7 @@
 //! Transactions in both of Kafka's protocols.
 
 use super::{Kafka, connect, start};
-use crate::delays::{batch_with_delays, delivered};
+use crate::delays::{batch_with_delays, delivered, shard_client, topic_id};
 use crate::harness::{
     Api, Cluster, Dev, Setup, Transactional, batch_of, committed_values, eventually, within,
 };
@@ -68,14 +68,22 @@ impl Producer {
 
     /// The request with the next batch.
     fn next_batch(&self, value: &str) -> ProduceRequest {
+        self.next_request(|stamp| batch_of(Compression::None, stamp, &[value.as_bytes()]))
+    }
+
+    /// The request with a record that is due at once.
+    fn next_delayed(&self, value: &str) -> ProduceRequest {
+        self.next_request(|stamp| batch_with_delays(stamp, &[(value, Some("0"))]))
+    }
+
+    fn next_request(&self, batch: impl FnOnce(ProducerStamp) -> bytes::Bytes) -> ProduceRequest {
         let stamp = ProducerStamp {
             producer_id: ProducerId(self.who.1),
             producer_epoch: ProducerEpoch(self.who.2),
             base_sequence: Sequence(self.sequence),
             transactional: true,
         };
-        let mut request =
-            kafka::produce_request("t", 0, -1, batch_of(Compression::None, stamp, &[value.as_bytes()]));
+        let mut request = kafka::produce_request("t", 0, -1, batch(stamp));
         request.transactional_id = Some("a".into());
         request
     }
@@ -103,6 +111,12 @@ impl Producer {
             self.add("t").await;
         }
         assert_eq!(self.send(value).await, [0; 0]);
+    }
+
+    async fn write_delayed(&mut self, value: &str) {
+        self.add("t").await;
+        assert_eq!(codes(&self.call(9, &self.next_delayed(value)).await), [0; 0]);
+        self.sequence += 1;
     }
 
     async fn commit_offset(&mut self, offset: i64) {
@@ -156,16 +170,7 @@ async fn a_delayed_record_counts_only_if_its_transaction_is_committed() {
             }
             let (first, second) = (format!("{name}1"), format!("{name}2"));
             for records in [&[(first.as_str(), Some("0"))][..], &[(name, None), (&second, Some("0"))]] {
-                let (producer_id, producer_epoch) =
-                    (ProducerId(producer.who.1), ProducerEpoch(producer.who.2));
-                let stamp = ProducerStamp {
-                    producer_id,
-                    producer_epoch,
-                    base_sequence: Sequence(producer.sequence),
-                    transactional: true,
-                };
-                let mut request = kafka::produce_request("t", 0, -1, batch_with_delays(stamp, records));
-                request.transactional_id = Some("a".into());
+                let request = producer.next_request(|stamp| batch_with_delays(stamp, records));
                 for _ in 0..2 {
                     assert_eq!(codes(&producer.call(if is_new { 12 } else { 9 }, &request).await), [0; 0]);
                 }
@@ -328,14 +333,14 @@ async fn send_late_marker(
     TransactionMarkerServiceClient::new(channel).write_markers(request).await.unwrap();
 }
 
-/// The number of the last marker that partition 0 of this topic has of its only producer.
+/// The number of the last marker that partition 0 of this topic has of its only transactional producer.
 async fn last_marker(api: &Api, topic: &str) -> i32 {
     let request = v1::DescribeProducersRequest {
         partitions: vec![v1::ProducersPartition { topic: topic.into(), ..Default::default() }],
         ..Default::default()
     };
     let described = api.transactions.clone().describe_producers(request).await.unwrap().into_inner();
-    described.partitions[0].producers[0].coordinator_epoch
+    described.partitions[0].producers.iter().map(|producer| producer.coordinator_epoch).max().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -440,6 +445,56 @@ async fn a_batch_is_refused_if_a_marker_arrives_while_the_coordinator_is_asked()
         [code::NOT_ENOUGH_REPLICAS]
     );
     producer.write("one").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_delayed_record_that_reaches_its_shard_late_does_not_join_the_next_transaction() {
+    let (mut cluster, _) = start_apart().await;
+    cluster.cli(&["topic", "alter", "t", "--config", "delay.header.enable=true"]).run().ok();
+    let mut producer = Producer::open(&cluster.api(1).await, false, 60_000).await;
+    // The numbers of the markers grow with the coordinator's lease, also during a transaction.
+    producer.write("one").await;
+    let coordinator = cluster.coordinator_ids()[0];
+    for value in ["two", "three"] {
+        cluster.coordinator(coordinator).kill();
+        cluster.coordinator(coordinator).start();
+        producer.write_delayed(value).await;
+    }
+    assert_eq!(producer.end(true).await, 0);
+    delivered(|args| cluster.cli(args), "t", 0);
+    cluster.join_broker(2, &[]);
+    cluster.cli(&["topic", "reassign", "__delayed", "--replicas", "2", "--wait"]).run().ok();
+
+    producer.add("t").await;
+    let (mut late, request) = (connect(&cluster.api(1).await).await, producer.next_delayed("aborted"));
+    cluster.broker(2).freeze();
+    late.send(9, &request).await.unwrap();
+    tokio::time::sleep(PAUSE).await;
+    assert_eq!(producer.end(false).await, 0);
+    producer.wait_until_aborted().await;
+    producer.add("t").await;
+    cluster.broker(2).thaw();
+    assert_ne!(codes(&late.receive::<ProduceRequest>(9).await.unwrap()), [0; 0]);
+    producer.write_delayed("four").await;
+
+    // Now the next transaction is open in the shard before the request comes.
+    let open_after = Some(last_marker(&cluster.api(1).await, "t").await - 1);
+    let batch = producer.next_delayed("aborted").topic_data[0].partition_data[0].records.clone().unwrap();
+    let request = internal::StoreDelayedRequest {
+        topic: "t".into(),
+        topic_id: topic_id(&mut producer.kafka, "t").await,
+        batch,
+        transactional_id: "a".into(),
+        open_after,
+        ..Default::default()
+    };
+    let refusal = shard_client(&mut cluster, 2).await.store_delayed(request).await.unwrap_err();
+    assert!(refusal.message().contains("a transaction has ended"), "{refusal}");
+
+    assert_eq!(producer.end(true).await, 0);
+    delivered(|args| cluster.cli(args), "t", 0);
+    assert_eq!(committed_values(&cluster.api(1).await, "t", 0).await, ["one", "two", "three", "four"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@
 
 use super::route::{self, Destination, ShardClient};
 use super::shard::LedShard;
+use super::store::hash;
 use super::{Delays, inspect};
 use crate::local::acks::{acknowledged, timed_out};
 use bytes::Bytes;
@@ -216,7 +217,7 @@ impl Schedule {
 struct Courier {
     delays: Arc<Delays>,
     shard: Arc<LedShard>,
-    /// The producer id of new deliveries, and the epoch of the last one to each partition.
+    /// The unused producer id from which those of new deliveries are derived, and the epoch of the last one to each partition.
     epochs: Mutex<Option<(ProducerId, BTreeMap<Target, i16>)>>,
 }
 
@@ -237,9 +238,11 @@ impl Courier {
                 ))
             }
         };
-        let epoch =
-            target.map_or(0, |target| *last.entry(target).and_modify(|epoch| *epoch += 1).or_insert(0));
-        Ok((*id, ProducerEpoch(epoch)))
+        let Some(target) = target else { return Ok((*id, ProducerEpoch(0))) };
+        let epoch = *last.entry(target).and_modify(|epoch| *epoch += 1).or_insert(0);
+        // Each partition has its own id, because a program may copy batches from one to another.
+        let own = hash(&[&id.get().to_be_bytes(), &target.topic_id.0, &target.partition.get().to_be_bytes()]);
+        Ok((ProducerId::for_deliveries(own), ProducerEpoch(epoch)))
     }
 
     /// Makes one delivery to a partition, or completes an earlier one. Returns the pause that keeps the topic's rate.

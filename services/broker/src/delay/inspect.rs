@@ -3,7 +3,7 @@
 use super::Delays;
 use super::shard::{LedShard, StoredRecord};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use thalweg_core::delay::stored::Change;
@@ -21,8 +21,8 @@ use tonic_prost::prost::Message as _;
 
 /// The size at which a list ends, in bytes.
 pub(super) const MAX_LIST_BYTES: usize = 1 << 20;
-/// The most records that one batch cancels.
-const CANCELLED_AT_ONCE: usize = 5_000;
+/// The most records that a list takes from the index at a time.
+const LISTED_AT_ONCE: usize = 1_024;
 /// Stands for no partition.
 const NOWHERE: Target = Target { topic_id: TopicId([0; 16]), partition: PartitionId(-1) };
 
@@ -107,39 +107,59 @@ pub async fn describe(
 /// Serves ListShard.
 pub async fn list(delays: &Arc<Delays>, request: ListShardRequest) -> Result<ListShardResponse, ApiError> {
     let (shard, wanted) = (delays.shard(request.shard)?, request.wanted.unwrap_or_default());
-    let (from, limit) = (
-        Place { due: Timestamp(request.from_due_ms), offset: Offset(request.from_offset) },
-        wanted.limit as usize,
-    );
-    let mut places = Vec::new();
-    for (target, waiting) in of_topic(&*shard.state().await?, &wanted.topic, wanted.partition) {
-        let undeliverable = topic_of(&delays.engine.metadata.image(), target, waiting).is_none();
-        let is_listed = |place: &Place| *place >= from && waiting.is_committed(*place);
-        let found = match wanted.id.is_empty() {
-            true => Vec::from_iter(waiting.from(from).filter(is_listed).take(limit + 1)),
-            false => Vec::from_iter(
-                waiting.candidates(std::slice::from_ref(&wanted.id)).into_iter().filter(is_listed),
-            ),
-        };
-        places.extend(found.into_iter().map(|place| (place, target.partition, undeliverable)));
-    }
-    places.sort_unstable();
+    let mut from = Place { due: Timestamp(request.from_due_ms), offset: Offset(request.from_offset) };
+    let limit = wanted.limit as usize;
     let (mut reader, mut answer, mut bytes) = (shard.reader(), ListShardResponse::default(), 0);
-    for (place, partition, undeliverable) in places {
-        if answer.records.len() == limit || bytes >= MAX_LIST_BYTES {
-            answer.has_more = true;
-            break;
+    // Another round is needed if records have another id with the same hash.
+    loop {
+        let places = next_places(&*shard.state().await?, &delays.engine.metadata.image(), &wanted, from);
+        for &(place, partition, undeliverable) in &places {
+            if answer.records.len() == limit || bytes >= MAX_LIST_BYTES {
+                return Ok(ListShardResponse { has_more: true, ..answer });
+            }
+            if let Some(found) = reader
+                .read(place)
+                .await?
+                .filter(|found| wanted.id.is_empty() || found.message.id == wanted.id)
+            {
+                let record = v1::DelayedRecord {
+                    partition: partition.get(),
+                    undeliverable,
+                    ..to_proto(place, &found)
+                };
+                bytes += record.encoded_len();
+                answer.records.push(record);
+            }
+            from = Place { offset: place.offset.advance(1), ..place };
         }
-        if let Some(found) =
-            reader.read(place).await?.filter(|found| wanted.id.is_empty() || found.message.id == wanted.id)
-        {
-            let record =
-                v1::DelayedRecord { partition: partition.get(), undeliverable, ..to_proto(place, &found) };
-            bytes += record.encoded_len();
-            answer.records.push(record);
+        if places.len() < LISTED_AT_ONCE {
+            return Ok(answer);
         }
     }
-    Ok(answer)
+}
+
+/// The first records from a place on that may belong to a list: each with its partition, and whether it is undeliverable.
+fn next_places(
+    state: &Shard,
+    image: &MetadataImage,
+    wanted: &v1::ListDelayedRecordsRequest,
+    from: Place,
+) -> Vec<(Place, PartitionId, bool)> {
+    let mut first = BinaryHeap::new();
+    for (target, waiting) in of_topic(state, &wanted.topic, wanted.partition) {
+        let undeliverable = topic_of(image, target, waiting).is_none();
+        let places: Box<dyn Iterator<Item = Place>> = match wanted.id.as_str() {
+            "" => Box::new(waiting.from(from)),
+            id => Box::new(waiting.with_id(id, from)),
+        };
+        for place in places.filter(|place| waiting.is_committed(*place)) {
+            first.push((place, target.partition, undeliverable));
+            if first.len() > LISTED_AT_ONCE && first.pop().is_some_and(|(last, ..)| last == place) {
+                break;
+            }
+        }
+    }
+    first.into_sorted_vec()
 }
 
 fn to_proto(place: Place, StoredRecord { message, headers, stored }: &StoredRecord<'_>) -> v1::DelayedRecord {
@@ -175,26 +195,30 @@ pub async fn cancel(
         let message = "the controllers do not confirm which topics exist; retry";
         return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
     }
-    let mut chosen = Vec::new();
-    for (target, waiting) in of_topic(&*shard.state().await?, &wanted.topic, wanted.partition) {
-        let undeliverable = topic_of(&delays.engine.metadata.image(), target, waiting).is_none();
-        let places = match wanted.all || (wanted.undeliverable && undeliverable) {
-            true => Vec::from_iter(waiting.from(Place::FIRST)),
-            false => waiting.candidates(&wanted.ids),
-        };
-        chosen.push((target, places));
-    }
+    let state = shard.state().await?;
+    let is_chosen = |(target, waiting): &(Target, &Waiting)| {
+        !wanted.undeliverable || topic_of(&delays.engine.metadata.image(), *target, waiting).is_none()
+    };
+    let chosen = of_topic(&state, &wanted.topic, wanted.partition).filter(is_chosen);
+    // Records that are stored during the cancellation stay.
+    let (targets, end) = (Vec::from_iter(chosen.map(|(target, _)| target)), state.next_offset());
+    drop(state);
     let ids = BTreeSet::from_iter(wanted.ids.iter().map(String::as_str));
     let (mut reader, mut counts) = (shard.reader(), v1::CancelDelayedRecordsResponse::default());
-    for (target, mut places) in chosen {
-        places.sort_unstable_by_key(|place| place.offset);
-        for some in places.chunks(CANCELLED_AT_ONCE) {
+    for target in targets {
+        let mut from = Offset::ZERO;
+        while from < end {
+            let part =
+                shard.state().await?.waiting(target).and_then(|waiting| waiting.next_part(from, &wanted.ids));
+            let Some((mut places, next)) = part else { break };
+            from = next;
+            places.sort_unstable_by_key(|place| place.offset);
             let mut matching = Vec::new();
-            for place in some {
+            for place in places.into_iter().take_while(|place| place.offset < end) {
                 if ids.is_empty()
-                    || reader.read(*place).await?.is_some_and(|found| ids.contains(found.message.id))
+                    || reader.read(place).await?.is_some_and(|found| ids.contains(found.message.id))
                 {
-                    matching.push(*place);
+                    matching.push(place);
                 }
             }
             remove(delays, &shard, (target, matching), wanted.undeliverable, &mut counts).await?;

@@ -13,7 +13,7 @@ use thalweg_core::batch::{
     BatchHeader, BatchRef, ProducerStamp, RecordView, Records, check_crc, record_size_bound,
 };
 use thalweg_core::config::TopicConfig;
-use thalweg_core::delay::stored::{Change, Changes, LastSequence, Message};
+use thalweg_core::delay::stored::{Change, Changes, Fingerprint, LastSequence, Message};
 use thalweg_core::delay::{
     Delay, DelayError, Due, MAX_RECORD_BYTES, MAX_SHARD_MEMORY, Place, Shard, Target, TimeRange, id_prefix,
     shard_of,
@@ -111,7 +111,10 @@ async fn append(
     let target = Target { topic_id, partition: PartitionId(request.partition) };
     delays.engine.replicas.room_on_disks().await;
 
-    let (mut rules, mut _markers) = (SequenceRules::FromZero, Vec::new());
+    // The request may be so late that the producer has begun its next transaction, in the same epoch.
+    let has_marker_after =
+        |known: Option<i32>| known.is_some() && shard.partition.log().last_marker(header.producer_id) > known;
+    let (mut rules, mut _markers, mut open_after) = (SequenceRules::FromZero, Vec::new(), request.open_after);
     if header.attributes.is_transactional() {
         let (transactions, own) = (&delays.transactions, [(DELAYED_TOPIC, request.shard)]);
         let of = Transaction::named(
@@ -123,9 +126,15 @@ async fn append(
             SharedEpochRules { confirmed_after: None, began_after: None, may_start_anywhere: true };
         if must_confirm(&shard.partition, of.producer_id, of.producer_epoch)
             || transactions.is_unconfirmed(&of)
+            || has_marker_after(open_after)
         {
             let joined =
                 join_in_shared_epoch(transactions, &Caller::of_broker(until), &of, &own, false).await?;
+            if open_after.is_some() && joined.began_after > open_after {
+                return Err(transaction_ended());
+            }
+            // The number also grows during a transaction, when its coordinator changes.
+            open_after = open_after.map(|number| number.max(joined.last_marker));
             // They are synced together with the records.
             _markers = write_markers(transactions, &of, &joined, &own).await?;
             (shared.confirmed_after, shared.began_after) = (Some(joined.last_marker), joined.began_after);
@@ -133,25 +142,29 @@ async fn append(
         rules = SequenceRules::SharedEpoch(shared);
     }
 
+    // No transaction begins in the shard while its state is locked.
     let state = shard.state().await?;
-    let repeated = state.repeated_records(target, header, request.delay.is_none());
-    let repeated = repeated.map_err(|fault| ApiError::new(fault.code(), fault.to_string()))?;
-    let incoming = Incoming {
-        shard,
-        topic: &request.topic,
-        target,
-        header,
-        default: request.delay.as_ref().map(delay_of).transpose()?,
-        repeated,
-        prefix: id_prefix(write_number(header, target)),
-        now: shard.now()?,
-        rules,
+    if has_marker_after(open_after) {
+        return Err(transaction_ended());
+    }
+    let (default, now) = (request.delay.as_ref().map(delay_of).transpose()?, shard.now()?);
+    let prefix = id_prefix(write_number(header, target));
+    let write = |records: Records<'_>| {
+        let fingerprint = default
+            .is_none()
+            .then(|| Fingerprint::of(header.base_sequence, records.clone().map_while(Result::ok)));
+        let repeated = state.repeated_records(target, header, fingerprint);
+        let repeated = repeated.map_err(|fault| ApiError::new(fault.code(), fault.to_string()))?;
+        let (topic, prefix) = (request.topic.as_str(), prefix.as_str());
+        let incoming =
+            Incoming { shard, topic, target, header, fingerprint, default, repeated, prefix, now, rules };
+        incoming.check(records.clone(), &state, &config)?;
+        incoming.append(records).map(|()| repeated)
     };
     let max_inflated = delays.transactions.config.limits.max_inflated_bytes;
-    let write = |records: Records<'_>| {
-        Ok(incoming.check(records.clone(), &state, &config).and_then(|()| incoming.append(records)))
-    };
-    batch.walk_with_permit(&mut Vec::new(), max_inflated, write).map_err(of_batch)??;
+    let repeated = batch
+        .walk_with_permit(&mut Vec::new(), max_inflated, |records| Ok(write(records)))
+        .map_err(of_batch)??;
     Ok(v1::ProduceResult {
         partition: request.partition,
         base_offset: Offset::NONE.get(),
@@ -159,9 +172,16 @@ async fn append(
         log_append_time_ms: -1,
         log_start_offset: Offset::NONE.get(),
         duplicate: repeated >= header.record_count.unsigned_abs() as usize,
-        delay_id_prefix: incoming.prefix,
+        delay_id_prefix: prefix,
         ..Default::default()
     })
+}
+
+fn transaction_ended() -> ApiError {
+    ApiError::new(
+        ErrorCode::ConcurrentTransactions,
+        "a transaction has ended since the batch was admitted; retry",
+    )
 }
 
 /// The number in the generated ids of a batch. A retry has the same.
@@ -181,11 +201,12 @@ struct Incoming<'a> {
     topic: &'a str,
     target: Target,
     header: &'a BatchHeader,
+    fingerprint: Option<Fingerprint>,
     /// For records without their own. `None`: they are not delayed.
     default: Option<Delay<'a>>,
     /// So many of the first records are stored already.
     repeated: usize,
-    prefix: String,
+    prefix: &'a str,
     now: TimeRange,
     rules: SequenceRules,
 }
@@ -297,7 +318,7 @@ impl<'a> Incoming<'a> {
             self.now.earliest,
             BATCH_BYTES.min(header.size() + 256 * header.record_count.unsigned_abs() as usize) + 1_024,
         );
-        let (mut generated, mut headers, mut last) = (self.prefix.clone(), Vec::new(), 0);
+        let (mut generated, mut headers, mut last) = (self.prefix.to_owned(), Vec::new(), 0);
         while changes.bytes() < BATCH_BYTES
             && let Some(Timed { index, record, due, id }) = records.next().transpose()?
         {
@@ -317,7 +338,7 @@ impl<'a> Incoming<'a> {
         let BatchHeader { producer_id, producer_epoch, base_sequence, attributes, .. } = *header;
         if producer_id.is_some() {
             let last = LastSequence { epoch: producer_epoch, sequence: base_sequence.advance(last) };
-            changes.add(target, &Change::Producer(producer_id, Some(last)), &[]);
+            changes.add_producer(target, producer_id, last, self.fingerprint);
         }
         if !attributes.is_transactional() {
             return Ok(changes.finish(ProducerStamp::NONE));

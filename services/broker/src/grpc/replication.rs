@@ -173,7 +173,7 @@ mod tests {
         let news = internal::PartitionNews { slot: 7, high_watermark: 1 << 40, ..Default::default() };
         let reason =
             internal::partition_end::Reason::Error(v1::Error { code: 15, ..Default::default() }.into());
-        let end = Some(internal::PartitionEnd { reason: Some(reason) });
+        let end = Some(internal::PartitionEnd { reason: Some(reason), ..Default::default() });
         let ended = internal::PartitionNews { end, ..news.clone() };
         let check = |news: &internal::PartitionNews, batches: Vec<Bytes>| {
             let message = || FollowerMessage {

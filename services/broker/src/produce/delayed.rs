@@ -66,6 +66,7 @@ pub async fn write(
         batch,
         delay: delay.clone(),
         transactional_id,
+        open_after: None,
     };
     let result = store(&writes.delays, request, until).await?;
 
@@ -118,6 +119,13 @@ pub(super) async fn append_with_headers(
         Ok(records.any(|record| record.is_ok_and(|record| Delay::is_named(record.headers.iter()))))
     };
     if batch.as_ref().walk_with_permit(&mut Vec::new(), max_inflated_bytes, has_any).map_err(of_batch)? {
+        // Read before the check, so that it is not the marker of the batch's own transaction.
+        let open_after = match rules {
+            SequenceRules::SharedEpoch(shared) => {
+                shared.confirmed_after.or_else(|| partition.log().last_marker(batch.header().producer_id))
+            }
+            _ => None,
+        };
         // A batch that the partition would refuse must store nothing. One that it has is in the shard too.
         if !partition.log().is_duplicate(batch.header(), rules).map_err(|error| errors::of_append(&error))? {
             let request = StoreDelayedRequest {
@@ -126,6 +134,7 @@ pub(super) async fn append_with_headers(
                 partition: at.partition.get(),
                 batch: batch.bytes().clone(),
                 transactional_id: transactional_id.to_owned(),
+                open_after,
                 ..Default::default()
             };
             store(&writes.delays, request, Instant::now() + DEFAULT_TIMEOUT / 3).await.map_err(for_kafka)?;
@@ -142,7 +151,11 @@ pub(super) async fn append_with_headers(
         Terms { acks, rules, ..Terms::OWN },
         engine.clock.moment(),
     );
-    appended.map_err(|error| with_leader(engine, partition, error))
+    appended.map_err(|error| match error.code {
+        // The shard may have records of the batch.
+        ErrorCode::NotEnoughReplicas => ApiError { code: ErrorCode::NotEnoughReplicasAfterAppend, ..error },
+        _ => with_leader(engine, partition, error),
+    })
 }
 
 /// Kafka's clients split a batch that is too large and send it again, without end if its one large record is compressed.

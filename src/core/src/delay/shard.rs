@@ -1,6 +1,6 @@
 //! [`Shard`]: what waits in one partition of `__delayed`.
 
-use super::stored::{self, Change, LastSequence};
+use super::stored::{self, Change, Fingerprint, LastSequence};
 use super::{Target, Waiting};
 use crate::batch::{BatchError, BatchHeader, BatchRef, RecordView};
 use crate::transaction::{EndMarker, Outcome};
@@ -15,7 +15,7 @@ const PRODUCER_EXPIRY_MS: i64 = 86_400_000;
 /// Above this number, the producers are forgotten that were idle the longest. A producer counts once for each partition.
 const MAX_PRODUCERS: usize = 100_000;
 /// About the memory of one of them, in bytes.
-const PRODUCER_MEMORY: usize = 96;
+const PRODUCER_MEMORY: usize = 112;
 /// The largest size of a shard's batch after decompression. Shards do not compress.
 const MAX_INFLATED: usize = 64 << 20;
 
@@ -37,6 +37,8 @@ pub struct Shard {
 struct Producer {
     /// `None` after its transaction was aborted. Its key is still in the log.
     last: Option<LastSequence>,
+    /// The batch of `last`, if it came from one of Kafka's clients.
+    batch: Option<Fingerprint>,
     stored: Timestamp,
 }
 
@@ -143,7 +145,8 @@ impl Shard {
                 self.producers.remove(&(id, target));
             }
             Change::Producer(id, last) => {
-                self.producers.insert((id, target), Producer { last, stored: record.timestamp });
+                let batch = Fingerprint::stored_in(record);
+                self.producers.insert((id, target), Producer { last, batch, stored: record.timestamp });
             }
         }
         Some(target)
@@ -171,15 +174,15 @@ impl Shard {
     }
 
     /// How many of the first records of a producer's batch an earlier attempt has handled. This may exceed the batch.
-    /// With `allows_gaps`, only some of the producer's records are delayed, and the partition checks its sequences.
+    /// With a `fingerprint`, only some of the producer's records are delayed, and the partition checks its sequences.
     pub fn repeated_records(
         &self,
         target: Target,
         batch: &BatchHeader,
-        allows_gaps: bool,
+        fingerprint: Option<Fingerprint>,
     ) -> Result<usize, SequenceFault> {
-        let known = self.producers.get(&(batch.producer_id, target)).and_then(|producer| producer.last);
-        let expected = match known {
+        let (known, allows_gaps) = (self.producers.get(&(batch.producer_id, target)), fingerprint.is_some());
+        let expected = match known.and_then(|producer| producer.last) {
             _ if !batch.producer_id.is_some() => return Ok(0),
             Some(last) if batch.producer_epoch < last.epoch => return Err(SequenceFault::Fenced(last.epoch)),
             Some(last) if batch.producer_epoch == last.epoch => last.sequence.advance(1),
@@ -187,9 +190,18 @@ impl Shard {
             None if !batch.attributes.is_transactional() => return Err(SequenceFault::Unknown),
             _ => return Err(SequenceFault::Gap(Sequence(0))),
         };
-        // Sequences wrap around. The larger half of the distances means that the batch is ahead.
-        match expected.get().wrapping_sub(batch.base_sequence.get()) & i32::MAX {
-            behind if behind < 1 << 30 => Ok(behind as usize),
+        // Sequences wrap around. The larger half of the distances means that `from` is ahead.
+        let distance = |from: Sequence, to: Sequence| {
+            Some((to.get().wrapping_sub(from.get()) & i32::MAX) as usize)
+                .filter(|distance| *distance < 1 << 30)
+        };
+        // The partition has not taken the last batch, and the producer uses its sequences for other records.
+        let is_other = |(last, new): (Fingerprint, Fingerprint)| {
+            last != new && distance(last.first, new.first).is_some()
+        };
+        match distance(batch.base_sequence, expected) {
+            _ if known.and_then(|producer| producer.batch).zip(fingerprint).is_some_and(is_other) => Ok(0),
+            Some(behind) => Ok(behind),
             _ if allows_gaps => Ok(0),
             _ => Err(SequenceFault::Gap(expected)),
         }

@@ -7,7 +7,8 @@
 //! | 2, a delivery | | producer id `i64`, epoch `i16`, then due `i64` and offset `i64` of each record |
 //! | 3, a producer | producer id `i64` | epoch `i16`, last sequence `i32` |
 //!
-//! A waiting record has the headers of the user's record. The timestamp of each record tells when it was stored.
+//! A waiting record has the headers of the user's record. A producer's record can have the header `batch` with a
+//! [`Fingerprint`]: first sequence `i32`, checksum `u32`. The timestamp of each record tells when it was stored.
 
 use super::waiting::MAX_DUE;
 use super::{Delivery, Place, Target};
@@ -15,10 +16,12 @@ use crate::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp, RecordView};
 use crate::compression::Compression;
 use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId};
 use bytes::{Buf, BufMut, Bytes};
+use crc32c::crc32c_append;
 
 const WAITING: u8 = 1;
 const DELIVERY: u8 = 2;
 const PRODUCER: u8 = 3;
+const FINGERPRINT_HEADER: &[u8] = b"batch";
 
 /// A user's record while it waits, without its headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +47,36 @@ pub struct LastSequence {
     pub epoch: ProducerEpoch,
     /// The record's sequence.
     pub sequence: Sequence,
+}
+
+/// Tells two batches with the same sequences apart. After an error, kafkajs gives a batch's sequences to its next one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// The batch's first sequence.
+    pub first: Sequence,
+    /// Covers the keys, values and headers. A retry can have other timestamps.
+    checksum: u32,
+}
+
+impl Fingerprint {
+    /// The fingerprint of a producer's batch.
+    pub fn of<'a>(first: Sequence, records: impl Iterator<Item = RecordView<'a>>) -> Fingerprint {
+        let add = |checksum, bytes: Option<&[u8]>| {
+            let length = bytes.map_or(u64::MAX, |bytes| bytes.len() as u64);
+            crc32c_append(crc32c_append(checksum, &length.to_be_bytes()), bytes.unwrap_or_default())
+        };
+        let checksum = records.fold(0, |checksum, record| {
+            let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+            [record.key, record.value].into_iter().chain(headers).fold(checksum, add)
+        });
+        Fingerprint { first, checksum }
+    }
+
+    /// The fingerprint that is stored with a producer's record.
+    pub(super) fn stored_in(record: &RecordView<'_>) -> Option<Fingerprint> {
+        let mut bytes = record.headers.iter().find(|header| header.key == FINGERPRINT_HEADER)?.value?;
+        Some(Fingerprint { first: Sequence(bytes.try_get_i32().ok()?), checksum: bytes.try_get_u32().ok()? })
+    }
 }
 
 /// A change of what a shard knows about one [`Target`]. `None` removes.
@@ -134,7 +167,7 @@ impl Changes {
         Changes { batch, now, key: Vec::new(), value: Vec::new() }
     }
 
-    /// Adds a change. Only a waiting record has `headers`. It must get the offset that its place names.
+    /// Adds a change. A waiting record must get the offset that its place names.
     pub fn add(&mut self, target: Target, change: &Change<'_>, headers: &[Header<'_>]) {
         let Changes { batch, now, key, value } = self;
         key.clear();
@@ -166,6 +199,20 @@ impl Changes {
             }
         }
         batch.append(*now, Some(key), Some(&value[..]).filter(|value| !value.is_empty()), headers);
+    }
+
+    /// Adds the last record of a producer, and the fingerprint of its batch.
+    pub fn add_producer(
+        &mut self,
+        target: Target,
+        id: ProducerId,
+        last: LastSequence,
+        batch: Option<Fingerprint>,
+    ) {
+        let value = batch.map(|batch| [batch.first.get().to_be_bytes(), batch.checksum.to_be_bytes()]);
+        let header =
+            value.as_ref().map(|value| Header { key: FINGERPRINT_HEADER, value: Some(value.as_flattened()) });
+        self.add(target, &Change::Producer(id, Some(last)), header.as_slice());
     }
 
     /// The present size, in bytes.

@@ -1,4 +1,4 @@
-use super::stored::{Change, Changes, LastSequence, Message};
+use super::stored::{Change, Changes, Fingerprint, LastSequence, Message};
 use super::*;
 use crate::Sequence;
 use crate::batch::{BatchBuilder, BatchHeader, BatchIter, Header, ProducerStamp};
@@ -116,7 +116,18 @@ fn the_index_agrees_with_a_sorted_map() {
             );
             let (from, (id, _)) = model.iter().nth(rng.random_range(0..model.len())).unwrap();
             assert!(waiting.from(*from).take(500).eq(model.range(from..).map(|(place, _)| *place).take(500)));
-            let found = waiting.candidates(std::slice::from_ref(id));
+            let found = Vec::from_iter(waiting.with_id(id, Place::FIRST));
+            assert!(found.is_sorted() && waiting.with_id(id, *from).next() == Some(*from));
+            let in_parts = |ids| {
+                let parts = std::iter::successors(waiting.next_part(Offset::ZERO, ids), |(_, next)| {
+                    waiting.next_part(*next, ids)
+                });
+                let mut all = Vec::from_iter(parts.flat_map(|(places, _)| places));
+                all.sort_unstable();
+                all
+            };
+            assert_eq!(in_parts(std::slice::from_ref(id)), found);
+            assert!(step % 20 != 0 || in_parts(&[]).iter().eq(model.keys()));
             assert!(model.iter().all(|(place, (own, _))| own != id || found.contains(place)));
             assert!(found.len() <= 100 && found.iter().all(|place| waiting.contains(*place)));
         }
@@ -155,13 +166,46 @@ fn a_record_is_not_late_before_it_is_stored() {
     );
 }
 
+fn batch_of(stamp: ProducerStamp, timestamp: Timestamp, values: &[&str]) -> (BatchHeader, Fingerprint) {
+    let mut batch = BatchBuilder::new(Compression::None, 0);
+    for value in values {
+        batch.append(timestamp, None, Some(value.as_bytes()), &[]);
+    }
+    let (bytes, mut scratch) = (batch.finish(stamp), Vec::new());
+    let batch = BatchIter::new(&bytes).next().unwrap().unwrap();
+    let records = batch.records(&mut scratch, 0).unwrap().map(Result::unwrap);
+    (batch.header, Fingerprint::of(stamp.base_sequence, records))
+}
+
+#[test]
+fn other_records_with_the_sequences_of_the_last_batch_are_no_retry() {
+    let (mut shard, mut changes) = (Shard::default(), Changes::new(NOW, 0));
+    let last = LastSequence { epoch: ProducerEpoch(1), sequence: Sequence(6) };
+    changes.add_producer(
+        TARGET,
+        ProducerId(7),
+        last,
+        Some(batch_of(stamp(7, 1, 5, false), NOW, &["a", "b"]).1),
+    );
+    apply(&mut shard, &changes.finish(ProducerStamp::NONE));
+    for (first, values, repeated) in [
+        (5, &["a", "b"][..], 2),
+        (5, &["a", "c"], 0),
+        (5, &["ab", ""], 0),
+        (6, &["c"], 0),
+        (3, &["x", "y"], 4),
+    ] {
+        let (header, fingerprint) = batch_of(stamp(7, 1, first, false), at(1), values);
+        assert_eq!(shard.repeated_records(TARGET, &header, Some(fingerprint)), Ok(repeated), "{values:?}");
+    }
+}
+
 #[test]
 fn a_retry_is_recognised_until_the_producer_is_forgotten() {
     let mut shard = Shard::default();
-    let repeated = |shard: &Shard, stamp, allows_gaps| {
-        let mut batch = BatchBuilder::new(Compression::None, 0);
-        batch.append(NOW, None, None, &[]);
-        shard.repeated_records(TARGET, &BatchHeader::parse(&batch.finish(stamp)).unwrap(), allows_gaps)
+    let repeated = |shard: &Shard, stamp, allows_gaps: bool| {
+        let (header, fingerprint) = batch_of(stamp, NOW, &["a"]);
+        shard.repeated_records(TARGET, &header, allows_gaps.then_some(fingerprint))
     };
     let wrote = |shard: &mut Shard, sequence, stamp| {
         let last = LastSequence { epoch: ProducerEpoch(1), sequence: Sequence(sequence) };

@@ -90,7 +90,30 @@ fn place_of(base: Offset, entry: u64) -> Place {
     }
 }
 
+/// Merges ascending iterators.
+fn merge(mut runs: Vec<impl Iterator<Item = Place>>) -> impl Iterator<Item = Place> {
+    let heads = runs.iter_mut().enumerate().filter_map(|(index, run)| Some(Reverse((run.next()?, index))));
+    let mut heads = BinaryHeap::from_iter(heads);
+    std::iter::from_fn(move || {
+        let Reverse((place, index)) = heads.pop()?;
+        heads.extend(runs[index].next().map(|next| Reverse((next, index))));
+        Some(place)
+    })
+}
+
 impl Run {
+    /// The records from a place on, in their order.
+    fn from(&self, base: Offset, from: Place) -> impl Iterator<Item = Place> {
+        let first = self.entries.partition_point(|entry| place_of(base, *entry) < from);
+        self.entries.range(first..).map(move |entry| place_of(base, *entry))
+    }
+
+    /// The ranges with this hash, in the order of their offsets.
+    fn ids_with(&self, hash: u32) -> &[IdRange] {
+        let rest = &self.ids[self.ids.partition_point(|range| range.hash < hash)..];
+        &rest[..rest.partition_point(|range| range.hash == hash)]
+    }
+
     fn totals(&self) -> Totals {
         let memory = 8 * (self.entries.capacity() + self.ids.capacity() + 2 * self.stored_overdue.capacity());
         Totals { records: self.entries.len() as u64, bytes: self.bytes, memory }
@@ -202,39 +225,38 @@ impl Waiting {
 
     /// The records from a place on, in their order, with those of open transactions.
     pub fn from(&self, from: Place) -> impl Iterator<Item = Place> {
-        let mut runs = Vec::from_iter(self.runs.iter().map(move |(base, run)| {
-            let first = run.entries.partition_point(|entry| place_of(*base, *entry) < from);
-            run.entries.range(first..).map(|entry| place_of(*base, *entry))
-        }));
-        let heads =
-            runs.iter_mut().enumerate().filter_map(|(index, run)| Some(Reverse((run.next()?, index))));
-        let mut heads = BinaryHeap::from_iter(heads);
-        std::iter::from_fn(move || {
-            let Reverse((place, index)) = heads.pop()?;
-            heads.extend(runs[index].next().map(|next| Reverse((next, index))));
-            Some(place)
-        })
+        merge(self.runs.iter().map(|(base, run)| run.from(*base, from)).collect())
     }
 
-    /// The records that may have one of these ids, in no particular order. Only the record itself tells.
-    pub fn candidates(&self, ids: &[String]) -> Vec<Place> {
+    /// Like [`from`](Self::from), for the records that may have this id. Only the record itself tells.
+    pub fn with_id(&self, id: &str, from: Place) -> impl Iterator<Item = Place> + use<'_> {
+        let hash = id_hash(id.as_bytes());
+        let runs = self.runs.iter().map(|(base, run)| (*base, run, run.ids_with(hash)));
+        let with_id = runs.filter(|(.., ids)| !ids.is_empty()).map(|(base, run, ids)| {
+            run.from(base, from).filter(move |place| {
+                let offset = (place.offset.get() - base.get()) as u32;
+                let after = ids.partition_point(|range| range.offsets().start <= offset);
+                ids[..after].last().is_some_and(|range| range.offsets().contains(&offset))
+            })
+        });
+        merge(with_id.collect())
+    }
+
+    /// Some thousand records that may have one of these ids, or any id if there are none. Begin with offset 0, and go on
+    /// with the returned offset. `None` after the last part.
+    pub fn next_part(&self, from: Offset, ids: &[String]) -> Option<(Vec<Place>, Offset)> {
         let hashes = BTreeSet::from_iter(ids.iter().map(|id| id_hash(id.as_bytes())));
-        let mut found = Vec::new();
-        for (base, run) in &self.runs {
-            let with_hash = |hash: &u32| {
-                let hash = *hash;
-                run.ids[run.ids.partition_point(|range| range.hash < hash)..]
+        self.runs.range(from..).find_map(|(base, run)| {
+            let ranges = hashes.iter().flat_map(|hash| run.ids_with(*hash));
+            let offsets = BTreeSet::from_iter(ranges.flat_map(|range| range.offsets()));
+            (ids.is_empty() || !offsets.is_empty()).then(|| {
+                let entries = run
+                    .entries
                     .iter()
-                    .take_while(move |range| range.hash == hash)
-            };
-            let offsets =
-                BTreeSet::from_iter(hashes.iter().flat_map(with_hash).flat_map(|range| range.offsets()));
-            if !offsets.is_empty() {
-                let entries = run.entries.iter().filter(|entry| offsets.contains(&offset_in(**entry)));
-                found.extend(entries.map(|entry| place_of(*base, *entry)));
-            }
-        }
-        found
+                    .filter(|entry| ids.is_empty() || offsets.contains(&offset_in(**entry)));
+                (entries.map(|entry| place_of(*base, *entry)).collect(), base.advance(1))
+            })
+        })
     }
 
     /// Adds a record whose offset is higher than all before.

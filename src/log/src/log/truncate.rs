@@ -3,7 +3,7 @@
 use super::producers::Unread;
 use super::{Appender, Lifecycle, Log, LogMode, producers};
 use crate::error::{ReadError, StorageError};
-use crate::producer_state::{ProducerStates, encode_snapshot, snapshot_file_name};
+use crate::producer_state::{DeletedDelivery, ProducerStates, encode_snapshot, snapshot_file_name};
 use crate::segment::Segment;
 use crate::state_file::{self, StateFileError};
 use std::sync::atomic::Ordering;
@@ -124,6 +124,24 @@ impl Log {
             self.empty(appender, offset, new, offset)?;
             self.reload_producers(appender, offset).map(|()| offset)
         })
+    }
+
+    /// The last delivery of delayed records, if a log that begins at `start` does not have it.
+    pub fn delivery_below(&self, start: Offset) -> Option<DeletedDelivery> {
+        self.appender().producers.delivery_below(start)
+    }
+
+    /// Like [`Log::truncate_fully_and_start_at`], with the result of [`Log::delivery_below`] on any replica.
+    pub fn start_after_delivery(
+        &self,
+        offset: Offset,
+        delivery: Option<DeletedDelivery>,
+        epoch: LeaderEpoch,
+    ) -> Result<Offset, ReadError> {
+        match delivery {
+            Some(delivery) => self.start_with_producers(offset, &delivery.encode(), epoch),
+            None => self.truncate_fully_and_start_at(offset, epoch),
+        }
     }
 
     /// Changes written data while readers are warned by an odd generation. `prepare` runs first and may fail

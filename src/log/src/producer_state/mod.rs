@@ -23,12 +23,14 @@
 //!   broker's clock counts too. So a producer that writes old records does not expire between two batches.
 
 mod check;
+mod delivery;
 mod entry;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
 pub use check::{MarkerCheck, SequenceCheck, SequenceError, SequenceRules, SharedEpochRules};
+pub use delivery::DeletedDelivery;
 pub use entry::{BatchMetadata, ProducerBatch, ProducerEntry, REMEMBERED_BATCHES};
 pub use snapshot::{
     ChecksumAt, Snapshot, SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot, snapshot_file_name,
@@ -43,7 +45,8 @@ use thalweg_core::transaction::{EndMarker, Outcome};
 use thalweg_core::{Offset, ProducerId, Timestamp};
 
 /// The most producers that one partition remembers. Above it the producers that were idle the longest are
-/// removed as if they had expired. Producers with an open transaction stay.
+/// removed as if they had expired. Producers with an open transaction stay, and so do those of the last deliveries of
+/// delayed records.
 pub const MAX_PRODUCER_IDS: usize = 100_000;
 
 /// The most transactions that may be open in one partition. Above it, the leader begins no other. The state
@@ -299,14 +302,14 @@ impl ProducerStates {
         self.map_end = self.map_end.max(offset);
     }
 
-    /// Removes producers that wrote nothing for `expiration_ms`, except those with an open transaction.
-    /// Returns their number.
+    /// Removes producers that wrote nothing for `expiration_ms`, except those with an open transaction and those of
+    /// the last deliveries. Returns their number.
     pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) -> usize {
-        let before = self.producers.len();
-        self.producers.retain(|_, entry| {
+        let (before, kept) = (self.producers.len(), self.last_deliveries());
+        self.producers.retain(|id, entry| {
             // The clock may have been ahead when the producer last wrote.
             entry.last_seen = entry.last_seen.min(now);
-            !entry.is_expired(now, expiration_ms)
+            !entry.is_expired(now, expiration_ms) || kept.contains(id)
         });
         self.marked_since_gap
             .iter_mut()
@@ -325,8 +328,9 @@ impl ProducerStates {
     /// Removes a sixteenth of the producers at once, so that the search is not repeated for every new
     /// producer.
     fn forget_oldest(&mut self) {
+        let kept = self.last_deliveries();
         let mut seen: Vec<_> = (self.producers.values())
-            .filter(|entry| entry.current_txn_first_offset.is_none())
+            .filter(|entry| entry.current_txn_first_offset.is_none() && !kept.contains(&entry.producer_id))
             .map(|entry| (entry.last_seen, entry.producer_id))
             .collect();
         seen.sort_unstable();
@@ -400,7 +404,11 @@ impl ProducerStates {
     ) -> Result<ProducerStates, StateFileError> {
         let found = snapshot::load_newest(storage, dir, log_start, offset, checksum_at)?;
         let Some((offset, entries)) = found else { return Ok(ProducerStates::new(log_start)) };
-        let mut states = ProducerStates { marked_since_gap: None, ..ProducerStates::new(offset) };
+        // A log that has begun with a `DeletedDelivery` knows nothing of the other producers before its start.
+        let is_partial = offset == log_start.advance(1)
+            && matches!(&entries[..], [only] if only.producer_id.is_for_deliveries());
+        let marked_since_gap = is_partial.then(HashSet::new);
+        let mut states = ProducerStates { marked_since_gap, ..ProducerStates::new(offset) };
         for entry in entries {
             let entry = ProducerEntry::from_snapshot(&entry, now);
             if let Some(first) = entry.current_txn_first_offset {

@@ -1,5 +1,6 @@
 //! Tests of the producer state: Kafka's rules, a simple model, and damaged files.
 
+use super::delivery::KEPT_DELIVERIES;
 use super::entry::retreat;
 use super::*;
 use crate::state_file::StateFileErrorKind;
@@ -261,6 +262,49 @@ fn expiry_goes_by_the_brokers_clock_too() {
     );
     assert_eq!(states.expire(Timestamp(90_000_000 + DEFAULT_EXPIRATION_MS), DEFAULT_EXPIRATION_MS), 1);
     assert!(states.is_empty());
+}
+
+/// A batch of delayed records.
+fn delivery(hash: u64, base: i64) -> ProducerBatch {
+    batch(ProducerId::for_deliveries(hash).get(), 0, 0, 1, base)
+}
+
+fn is_known(states: &ProducerStates, batch: &ProducerBatch) -> bool {
+    matches!(states.check(batch), Ok(SequenceCheck::Duplicate { .. }))
+}
+
+#[test]
+fn only_the_last_deliveries_outlive_the_expiry_and_the_limit() {
+    let all = Vec::from_iter((0..=KEPT_DELIVERIES as u64).map(|n| delivery(99 - n, n.cast_signed())));
+    let mut states = ProducerStates::new(Offset(0));
+    all.iter().for_each(|batch| states.apply(batch, NOW));
+    let mut crowded = states.clone();
+    for id in 0..MAX_PRODUCER_IDS as i64 {
+        crowded.apply(&batch(ProducerId::OF_WRITES.start + id, 0, 0, 1, id + 99), Timestamp(2_000));
+    }
+    states.expire(NOW.saturating_add_millis(400 * DEFAULT_EXPIRATION_MS), DEFAULT_EXPIRATION_MS);
+    for states in [states, crowded] {
+        assert!(!is_known(&states, &all[0]) && all[1..].iter().all(|batch| is_known(&states, batch)));
+    }
+}
+
+#[test]
+fn a_deleted_delivery_is_handed_on_without_hiding_the_gap_of_other_producers() {
+    let mut leader = ProducerStates::new(Offset(0));
+    leader.apply(&delivery(1, 4), NOW);
+    assert_eq!(leader.delivery_below(Offset(4)), None);
+    let bytes = leader.delivery_below(Offset(5)).unwrap().encode();
+    assert_eq!(DeletedDelivery::decode(&bytes), leader.delivery_below(Offset(5)));
+    assert_eq!(DeletedDelivery::decode(&bytes[1..]), None);
+    assert_eq!(DeletedDelivery::decode(seven(1).encode().bytes()), None);
+
+    let (storage, dir) = (SimStorage::new(1), Path::new("/log"));
+    storage.create_dir_all(dir).unwrap();
+    crate::state_file::replace(&storage, &dir.join(snapshot_file_name(Offset(5))), &bytes).unwrap();
+    let mut follower = ProducerStates::load(&storage, dir, Offset(4), Offset(5), NOW, &|_| None).unwrap();
+    assert!(is_known(&follower, &delivery(1, 5)));
+    follower.apply(&ProducerBatch { transactional: true, ..batch(7, 0, 0, 1, 5) }, NOW);
+    assert!(follower.get(ProducerId(7)).unwrap().may_lack_marker);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{BrokerId, LeaderEpoch, Offset};
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_log::{Log, ReadError};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
@@ -54,7 +55,8 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
     loop {
         if let Some(tier) = tier.filter(|tier| !continues_store(log, tier))
             && let Err(error) =
-                start_at_tier(Arc::clone(&engine.replicas), Arc::clone(partition), epoch, tier.end).await
+                start_at_tier(Arc::clone(&engine.replicas), Arc::clone(partition), epoch, tier.end, None)
+                    .await
         {
             tracing::debug!(partition = %subject, %error, "the log cannot begin at the end of the object store yet");
             let message = format!(
@@ -217,7 +219,8 @@ fn apply_answer(
     }
     let start = Offset(answer.log_start_offset);
     if before.log_end < start {
-        log.truncate_fully_and_start_at(start, epoch).map_err(to_text)?;
+        log.start_after_delivery(start, DeletedDelivery::decode(&answer.deleted_delivery), epoch)
+            .map_err(to_text)?;
         return Ok(true);
     }
     if answer.record_batches.is_empty() {

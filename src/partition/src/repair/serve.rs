@@ -6,6 +6,7 @@ use crate::errors::unknown_topic;
 use crate::replicas::Lookup;
 use std::sync::Arc;
 use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_log::{Log, ReadBound};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
@@ -78,7 +79,12 @@ fn answer(
             }
         }
     }
-    if request.max_bytes == 0 || offset < at.log_start {
+    if offset < at.log_start {
+        let delivery = log.delivery_below(at.log_start);
+        answer.deleted_delivery = delivery.map(DeletedDelivery::encode).unwrap_or_default().into();
+        return Ok(answer);
+    }
+    if request.max_bytes == 0 {
         return Ok(answer);
     }
     if offset >= at.log_end {

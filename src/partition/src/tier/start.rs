@@ -4,16 +4,19 @@ use crate::replicas::{Partition, ReplicaManager};
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_runtime::blocking;
 use thalweg_tier::{Manifest, TierError};
 
 /// Replaces the log by an empty one that begins where the store ends, at `least` or later. The log must follow in `epoch`.
-/// Committed records that differ from those in the store are set aside.
+/// Committed records that differ from those in the store are set aside. `delivery` is used if the store has no state of the
+/// producers.
 pub(crate) async fn start_at_tier(
     replicas: Arc<ReplicaManager>,
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     least: Offset,
+    delivery: Option<DeletedDelivery>,
 ) -> Result<(), TierError> {
     let state = partition.tier_state().filter(|state| state.end >= least);
     let state = state
@@ -22,6 +25,7 @@ pub(crate) async fn start_at_tier(
         true => load(&partition, state.end).await?,
         false => (None, Bytes::new()),
     };
+    let producers = delivery.filter(|_| producers.is_empty()).map_or(producers, |only| only.encode().into());
     let started = blocking::run(move || {
         let log = partition.log();
         if let Some((own, manifest)) = log.position().last_epoch.zip(manifest) {

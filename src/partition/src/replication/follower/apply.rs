@@ -63,7 +63,7 @@ fn append(
         Err(AppendError::NotContinuous { expected, found })
             if found < expected && log.log_start_offset() == expected && holds(batches, expected) =>
         {
-            log.truncate_fully_and_start_at(found, epoch).map_err(as_append)?;
+            log.start_after_delivery(found, log.delivery_below(found), epoch).map_err(as_append)?;
             log.append_pieces_as_follower(&pieces, epoch, now, written)
         }
         other => other,
@@ -110,16 +110,16 @@ pub async fn repair(
             };
             blocking::run(cut).await
         }
-        Repair::StartOver(at) => {
+        Repair::StartOver(at, delivery) => {
             tracing::warn!(
                 partition = %name, end = %before.log_end, leaders_start = %at,
                 "the leader has deleted records that this log needs; starting again at the leader's log start"
             );
-            blocking::run(move || partition.log().truncate_fully_and_start_at(at, epoch)).await
+            blocking::run(move || partition.log().start_after_delivery(at, delivery, epoch)).await
         }
-        Repair::StartAtTier(end) => {
+        Repair::StartAtTier(end, delivery) => {
             // In its own task, so that it gives back its turn at the store while the stream is not connected.
-            match tokio::spawn(start_at_tier(replicas, partition, epoch, end)).await {
+            match tokio::spawn(start_at_tier(replicas, partition, epoch, end, delivery)).await {
                 Ok(Err(error)) => return Err(failed(&error, Failure::Later)),
                 started => started.map(|_| Ok(end)),
             }

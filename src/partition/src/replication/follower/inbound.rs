@@ -363,7 +363,7 @@ mod tests {
             ..Default::default()
         };
         let error = Error { code: 15, message: "gone".repeat(30), ..Default::default() };
-        let end = Some(PartitionEnd { reason: Some(Reason::Error(Box::new(error))) });
+        let end = Some(PartitionEnd { reason: Some(Reason::Error(Box::new(error))), ..Default::default() });
         vec![
             ReplicateResponse::default(),
             ReplicateResponse { partitions: vec![news(1, 0)], ping: 0 },

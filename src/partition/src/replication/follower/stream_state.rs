@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_proto::internal::v1::ReplicateRequest;
 use tokio::time::Instant;
 
@@ -52,9 +53,9 @@ pub enum End {
     /// epoch of this log, and where that epoch ends.
     Diverging(LeaderEpoch, Offset),
     /// The leader's log starts after the end of this one, at this offset.
-    OutOfRange(Offset),
+    OutOfRange(Offset, Option<DeletedDelivery>),
     /// The object store has the records up to this offset, and the log must begin there or later.
-    Uploaded(Offset),
+    Uploaded(Offset, Option<DeletedDelivery>),
     /// The leader does not lead any more, leads in another epoch, or cannot read.
     Refused,
 }
@@ -65,9 +66,9 @@ pub enum Repair {
     /// Truncate it to what it shares with the leader's log, by this epoch and its end.
     Cut(LeaderEpoch, Offset),
     /// Delete all records, and start at this offset.
-    StartOver(Offset),
+    StartOver(Offset, Option<DeletedDelivery>),
     /// Delete all records, and start at the end of the object store, which is at least this offset.
-    StartAtTier(Offset),
+    StartAtTier(Offset, Option<DeletedDelivery>),
 }
 
 /// Whether to try again after an append or a repair has failed.
@@ -359,8 +360,8 @@ impl StreamState {
         self.unfollow.push(slot);
         let repair = match end {
             End::Diverging(epoch, end) => Repair::Cut(epoch, end),
-            End::OutOfRange(log_start) => Repair::StartOver(log_start),
-            End::Uploaded(end) => Repair::StartAtTier(end),
+            End::OutOfRange(log_start, delivery) => Repair::StartOver(log_start, delivery),
+            End::Uploaded(end, delivery) => Repair::StartAtTier(end, delivery),
             End::Refused => {
                 self.retry(key, RETRY_MAX, now);
                 return None;

@@ -19,6 +19,7 @@ use std::time::Duration;
 use thalweg_core::backoff::doubled;
 use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
 use thalweg_log::AppendError;
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::partition_end::Reason;
 use thalweg_proto::internal::v1::{PartitionEnd, ReplicateHello, ReplicateRequest};
@@ -430,7 +431,8 @@ impl StreamTask {
                 }
                 Err(error @ AppendError::MissedDeletes) => {
                     tracing::warn!(partition = %partition.topic_partition(), %error, "copying the whole log again");
-                    let end = End::OutOfRange(Offset(received.news.log_start_offset));
+                    // If the leader's log starts later, its next answer has the offset and the deleted delivery.
+                    let end = End::OutOfRange(Offset::ZERO, None);
                     self.end_slot(key, epoch, received.news.slot, end, now);
                     continue;
                 }
@@ -456,6 +458,7 @@ impl StreamTask {
 
     fn ended(&mut self, key: u32, epoch: LeaderEpoch, slot: u32, end: &PartitionEnd, now: Instant) {
         let partition = self.followed[&key].partition.topic_partition();
+        let delivery = DeletedDelivery::decode(&end.deleted_delivery);
         let end = match &end.reason {
             Some(Reason::Diverging(at)) => {
                 tracing::info!(
@@ -464,8 +467,8 @@ impl StreamTask {
                 );
                 End::Diverging(LeaderEpoch(at.epoch), Offset(at.end_offset))
             }
-            Some(Reason::OutOfRange(range)) => End::OutOfRange(Offset(range.log_start_offset)),
-            Some(Reason::UploadedEnd(end)) => End::Uploaded(Offset(*end)),
+            Some(Reason::OutOfRange(range)) => End::OutOfRange(Offset(range.log_start_offset), delivery),
+            Some(Reason::UploadedEnd(end)) => End::Uploaded(Offset(*end), delivery),
             Some(Reason::Error(error)) => {
                 let error = ApiError::from_proto(error);
                 tracing::debug!(%partition, leader = %self.leader, %error, "the leader sends no more");
@@ -495,7 +498,8 @@ impl StreamTask {
                 (Arc::clone(&self.shared.seams.replicas), Arc::clone(&followed.partition));
             let work =
                 apply::repair(replicas, partition, epoch, repair).map(move |result| (key, epoch, result));
-            let running = if matches!(repair, Repair::StartAtTier(_)) { &self.starts } else { &self.repairs };
+            let running =
+                if matches!(repair, Repair::StartAtTier(..)) { &self.starts } else { &self.repairs };
             running.push(Box::pin(work));
         }
     }

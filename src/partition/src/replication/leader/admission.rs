@@ -10,6 +10,7 @@ use thalweg_core::metadata::tier::TierState;
 use thalweg_core::planted::{Bug, planted};
 use thalweg_core::replication::ReplicaProgress;
 use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::partition_end::Reason;
@@ -81,7 +82,7 @@ pub enum FollowAnswer {
     /// The replica takes no records. The ISR should be checked.
     Paused(Arc<Partition>),
     /// It may not follow, for this reason.
-    End(Reason),
+    End(internal::PartitionEnd),
     /// The follower's metadata is newer than this broker's. Check again when newer metadata has come. The
     /// error is the answer if that takes too long.
     NotYet(ApiError),
@@ -139,7 +140,7 @@ pub fn follow(engine: &Engine, who: BrokerRef, wanted: &internal::FollowPartitio
         };
     }
     if let Some(reason) = divergence(&partition, wanted) {
-        return FollowAnswer::End(reason);
+        return FollowAnswer::End(end_of(&partition, reason));
     }
     let from = Offset(wanted.offset);
     let at = ReplicaProgress { log_end: from, flushed: Offset(wanted.flushed) };
@@ -246,7 +247,23 @@ pub fn out_of_range(partition: &Partition, requested: Offset) -> Reason {
     })
 }
 
+/// The end of a partition's slot, with all that the follower needs to repair its log.
+pub fn end_of(partition: &Partition, reason: Reason) -> internal::PartitionEnd {
+    let delivery = match &reason {
+        Reason::OutOfRange(range) => partition.log().delivery_below(Offset(range.log_start_offset)),
+        Reason::UploadedEnd(end) => partition.log().delivery_below(Offset(*end)),
+        _ => None,
+    };
+    let deleted_delivery = delivery.map(DeletedDelivery::encode).unwrap_or_default().into();
+    internal::PartitionEnd { reason: Some(reason), deleted_delivery }
+}
+
+/// The end of a slot with an error.
+pub fn end_with(error: &ApiError) -> internal::PartitionEnd {
+    internal::PartitionEnd { reason: Some(Reason::Error(error.to_proto().into())), ..Default::default() }
+}
+
 /// The answer that ends a slot with an error.
 pub fn refused(error: &ApiError) -> FollowAnswer {
-    FollowAnswer::End(Reason::Error(error.to_proto().into()))
+    FollowAnswer::End(end_with(error))
 }

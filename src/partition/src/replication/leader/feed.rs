@@ -8,7 +8,7 @@
 //!   inbound task: follow, unfollow, credit ────┘      positions go straight to the partitions
 //! ```
 
-use super::admission::out_of_range;
+use super::admission::{end_of, end_with, out_of_range};
 use crate::engine::Engine;
 use crate::errors;
 use crate::replicas::{Partition, Registration, Waiter};
@@ -25,7 +25,6 @@ use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use thalweg_log::{ReadError, TailRead, TailReader};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
-use thalweg_proto::internal::v1::partition_end::Reason;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
@@ -58,7 +57,7 @@ pub enum FeedCommand {
     /// Stop sending the partition of this slot.
     Unfollow(u32),
     /// Tell the follower why this slot has ended, or was refused.
-    End(u32, Reason),
+    End(u32, internal::PartitionEnd),
     /// Send the high watermarks, and then answer the ping with this number.
     Ping(u64),
     /// The stream has ended.
@@ -291,7 +290,7 @@ impl Feed {
                 }
                 // The queues may still have the slot. They skip it later.
                 FeedCommand::Unfollow(slot) => drop(self.slots.remove(&slot)),
-                FeedCommand::End(slot, reason) => self.ends.push_back(ended(slot, reason)),
+                FeedCommand::End(slot, end) => self.ends.push_back(ended(slot, end)),
                 FeedCommand::Ping(ping) => (self.ping, is_pinged) = (Some(ping), true),
                 FeedCommand::Over(result) => return Some(result),
             }
@@ -329,9 +328,9 @@ impl Feed {
             followed.registration.acknowledge();
             let read = match followed.read(chunk) {
                 Ok(read) => read,
-                Err(reason) => {
+                Err(end) => {
                     self.slots.remove(&slot);
-                    return Some(ended(slot, reason));
+                    return Some(ended(slot, end));
                 }
             };
             let first = followed.high_watermark == Offset::NONE;
@@ -431,7 +430,7 @@ impl Followed {
     }
 
     /// Reads whole batches, from the end of the last ones.
-    fn read(&mut self, chunk: usize) -> Result<TailRead, Reason> {
+    fn read(&mut self, chunk: usize) -> Result<TailRead, internal::PartitionEnd> {
         let partition = self.registration.partition();
         let read = self.tail.read(self.next, chunk);
         // Check the role after the read. A log is truncated only after another broker has become the leader.
@@ -447,12 +446,14 @@ impl Followed {
         // Each replica decides for itself what it keeps of the records in the object store.
         let read = read.map(|read| TailRead { log_start_offset: partition.log_start(), ..read });
         read.map_err(|error| match error {
-            ReadError::OffsetOutOfRange { requested, .. } => out_of_range(partition, requested),
+            ReadError::OffsetOutOfRange { requested, .. } => {
+                end_of(partition, out_of_range(partition, requested))
+            }
             error => {
                 let tp = partition.topic_partition();
                 tracing::error!(partition = %tp, %error, "cannot read records for a follower");
                 let high_watermark = partition.log().high_watermark();
-                Reason::Error(errors::of_read(&error, high_watermark).to_proto().into())
+                end_with(&errors::of_read(&error, high_watermark))
             }
         })
     }
@@ -477,13 +478,12 @@ impl Followed {
 }
 
 /// Ends a slot whose follower must follow again, if it is still a replica.
-pub fn must_follow_again() -> Reason {
+pub fn must_follow_again() -> internal::PartitionEnd {
     let text =
         "this broker no longer leads the partition in that epoch, or the follower was removed as a replica";
-    Reason::Error(ApiError::new(ErrorCode::NotLeader, text).to_proto().into())
+    end_with(&ApiError::new(ErrorCode::NotLeader, text))
 }
 
-fn ended(slot: u32, reason: Reason) -> FollowerMessage {
-    let end = Some(internal::PartitionEnd { reason: Some(reason) });
-    FollowerMessage::new(internal::PartitionNews { slot, end, ..Default::default() }, Vec::new())
+fn ended(slot: u32, end: internal::PartitionEnd) -> FollowerMessage {
+    FollowerMessage::new(internal::PartitionNews { slot, end: Some(end), ..Default::default() }, Vec::new())
 }

@@ -14,7 +14,6 @@ use thalweg_core::replication::ReplicaProgress;
 use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
-use thalweg_proto::internal::v1::partition_end::Reason;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -123,7 +122,7 @@ impl Inbound<'_> {
         match admission::follow(&self.engine, self.who, &wanted) {
             FollowAnswer::Follow(admitted) => self.admit(wanted.slot, admitted),
             FollowAnswer::Paused(partition) => self.engine.isr_checks.request(&partition),
-            FollowAnswer::End(reason) => self.stream.command(FeedCommand::End(wanted.slot, reason)),
+            FollowAnswer::End(end) => self.stream.command(FeedCommand::End(wanted.slot, end)),
             FollowAnswer::NotYet(error) => self.waiting.push(WaitingPartition { wanted, until, error }),
         }
     }
@@ -172,7 +171,7 @@ impl Inbound<'_> {
         let now = Instant::now();
         for WaitingPartition { wanted, until, error } in std::mem::take(&mut self.waiting) {
             if now >= until {
-                self.stream.command(FeedCommand::End(wanted.slot, Reason::Error(error.to_proto().into())));
+                self.stream.command(FeedCommand::End(wanted.slot, admission::end_with(&error)));
             } else {
                 self.follow(wanted, until);
             }

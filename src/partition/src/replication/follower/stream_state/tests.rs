@@ -122,9 +122,9 @@ fn a_diverging_log_is_repaired_before_it_is_followed_again() {
         {
             stream.tick(now + RETRY_MIN);
             let slot = request(&mut stream, &logs, now).follow[0].slot;
-            stream.ended(slot, End::OutOfRange(Offset(40)), now)
+            stream.ended(slot, End::OutOfRange(Offset(40), None), now)
         },
-        Some(Repair::StartOver(Offset(40)))
+        Some(Repair::StartOver(Offset(40), None))
     );
 }
 
