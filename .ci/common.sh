@@ -10,6 +10,9 @@ latest_release=${releases[-1]}
 export RUST_TEST_THREADS=$((2 * $(nproc)))
 export NEXTEST_TEST_THREADS=$RUST_TEST_THREADS
 
+# The suites start Python hundreds of times. It must be able to keep compiled modules, whatever the machine's settings are.
+export PYTHONDONTWRITEBYTECODE='' PYTHONPYCACHEPREFIX=$PWD/target/pycache
+
 mkdir -p target
 times=$PWD/target/step-times.txt
 : > "$times"
