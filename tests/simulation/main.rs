@@ -139,11 +139,34 @@ fn producers_that_outlive_their_cluster_lose_nothing_in_the_next_one() {
     assert!(outcome.acknowledged >= 30, "{outcome:?}");
 }
 
-/// These seeds have all other profiles.
+/// Runs a seed of this profile. Each has its own test, and so its own processor and time limit.
+fn run_profile(profile: Profile, seed: u64) {
+    assert_eq!(Plan::of_set(seed, FaultKind::ALL.to_vec()).profile, profile);
+    run_briefly([seed], Duration::from_secs(50));
+}
+
 #[test]
 #[ignore = "slow"]
-fn a_seed_of_each_profile_shows_no_anomaly() {
-    run_briefly([4, 6, 7, 9], Duration::from_secs(50));
+fn restored_controllers_show_no_anomaly() {
+    run_profile(Profile::Restores, 4);
+}
+
+#[test]
+#[ignore = "slow"]
+fn empty_disks_show_no_anomaly() {
+    run_profile(Profile::Volumes, 6);
+}
+
+#[test]
+#[ignore = "slow"]
+fn damaged_files_show_no_anomaly() {
+    run_profile(Profile::Files, 7);
+}
+
+#[test]
+#[ignore = "slow"]
+fn failing_coordinators_show_no_anomaly() {
+    run_profile(Profile::Coordinators, 9);
 }
 
 /// The same seed must give the same run, including every network segment and log line.

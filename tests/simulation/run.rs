@@ -20,8 +20,9 @@ use tracing::level_filters::LevelFilter;
 const STACK_BYTES: usize = 256 << 20;
 /// Time limit for the creation of the topics.
 const SETUP_LIMIT: Duration = Duration::from_secs(180);
-/// How long clients continue after all faults have ended.
-const HEALED_FOR: Duration = Duration::from_secs(30);
+/// How long clients continue after all faults have ended: a quarter of the time with faults, within these
+/// limits. The lower one is longer than a broker's session.
+const HEALED_FOR: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
 /// Time limit after that for producers to complete.
 const FINISH_LIMIT: Duration = Duration::from_secs(120);
 /// Time limit after that for reading everything.
@@ -68,6 +69,7 @@ fn drive(plan: &Plan) -> Outcome {
     run_state.uses_store.set(plan.tier);
     let mut cluster = Cluster::new(plan, &run_state, &mut dice);
     let mut nemesis = Nemesis::new(plan, dice.fork());
+    let healed_for = (plan.faults_for / 4).clamp(HEALED_FOR.0, HEALED_FOR.1);
     let mut anomalies = Vec::new();
     let mut now = Duration::ZERO;
     let mut entered = (Phase::Setup, now);
@@ -96,7 +98,7 @@ fn drive(plan: &Plan) -> Outcome {
                 run_state.enter(Phase::Healed);
             }
             Phase::Faults => nemesis.turn(now, &mut cluster),
-            Phase::Healed if lasts >= HEALED_FOR => run_state.enter(Phase::Finish),
+            Phase::Healed if lasts >= healed_for => run_state.enter(Phase::Finish),
             Phase::Finish if run_state.working.get() == 0 => run_state.enter(Phase::Drain),
             Phase::Finish if lasts > FINISH_LIMIT => {
                 anomalies.push(format!("not-healed: producers still wait after {lasts:?}"));
