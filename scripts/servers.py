@@ -20,6 +20,8 @@ from typing import Any, Self
 # The time limits for a command or a condition, and for the stop of a process, in seconds.
 WAIT_LIMIT = 180
 STOP_LIMIT = 30
+# The longest pause between two checks of a condition, in seconds.
+MAX_PAUSE = 0.5
 # The number of lines of a log that a failure shows.
 LOG_LINES = 30
 # The ports for servers that keep their address, and the number of ports that one reservation covers.
@@ -37,13 +39,23 @@ def run_script(main: Callable[[], None]) -> None:
         sys.exit(f"failed: {error}")
 
 
+def poll(condition: Callable[[], object], limit: float, min_pause: float) -> bool:
+    """Checks the condition until it is true. Returns false after `limit` seconds."""
+    deadline = time.monotonic() + limit
+    while True:
+        began = time.monotonic()
+        if condition():
+            return True
+        if time.monotonic() > deadline:
+            return False
+        # Many checks start a command, which takes processor time from the servers.
+        time.sleep(min(max(3 * (time.monotonic() - began), min_pause), MAX_PAUSE))
+
+
 def wait_until(what: str, condition: Callable[[], object]) -> None:
     """Polls the condition until it is true."""
-    deadline = time.monotonic() + WAIT_LIMIT
-    while not condition():
-        if time.monotonic() > deadline:
-            sys.exit(f"failed: waited {WAIT_LIMIT} s until {what}")
-        time.sleep(0.02)
+    if not poll(condition, WAIT_LIMIT, 0.02):
+        sys.exit(f"failed: waited {WAIT_LIMIT} s until {what}")
 
 
 def reserved_ports() -> Iterator[int]:

@@ -7,11 +7,12 @@ import signal
 import subprocess
 import tempfile
 import threading
-import time
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
+
+import servers
 
 ROOT = Path(__file__).resolve().parents[2]
 LIBRARIES = ["python", "asyncio", "go", "typescript", "rust"]
@@ -28,11 +29,8 @@ class Failure(Exception):
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
     """Polls the condition until it is true."""
-    deadline = time.monotonic() + WAIT_LIMIT
-    while not condition():
-        if time.monotonic() > deadline:
-            raise Failure(f"waited {WAIT_LIMIT} s until {what}")
-        time.sleep(0.1)
+    if not servers.poll(condition, WAIT_LIMIT, 0.1):
+        raise Failure(f"waited {WAIT_LIMIT} s until {what}")
 
 
 def tool(name: str) -> str:

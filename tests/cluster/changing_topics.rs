@@ -178,7 +178,7 @@ async fn every_reader_follows_its_topic() {
 }
 
 fn consume(dev: &Dev, more: &[&str]) -> (Vec<String>, String) {
-    let consume = ["consume", TOPIC, "--group", "g", "--timeout-ms", "2000"];
+    let consume = ["consume", TOPIC, "--group", "g", "--until-end"];
     let output = dev.cli(&consume).args(more).run().ok();
     (output.text().lines().map(str::to_owned).collect(), output.stderr)
 }

@@ -1,14 +1,12 @@
 //! Kills the server during writes, several times. Acknowledged records must stay.
 
-use crate::harness::{
-    Acknowledged, ContinuousProducer, Dev, Pace, Reading, dump_verify_all, log_files, reading,
-};
+use crate::harness::{Acknowledged, ContinuousProducer, Dev, Pace, dump_verify_all, log_files, read_all};
 
 const TOPIC: &str = "kills";
 const PARTITIONS: u32 = 3;
 /// Minimum number of acknowledgements before a kill. Each round adds some, so that the kills hit different
-/// moments.
-const ACKS_BEFORE: usize = 600;
+/// moments. Three rounds fill a segment.
+const ACKS_BEFORE: usize = 2_600;
 /// Number of acknowledgements that must follow the restart if the producer was not killed.
 const ACKS_AFTER: usize = 300;
 /// Default of `THALWEG_KILL_ROUNDS`.
@@ -52,7 +50,7 @@ fn kill_rounds() {
             producer.await_acks(producer.acknowledged() + ACKS_AFTER);
         }
         let sent = producer.finish(killed);
-        let stored = read_all(&dev);
+        let stored = read_all(dev.cli(&["consume", TOPIC]));
         println!(
             "round {round}: {} lines sent, {} acknowledged, {} records stored in all, producer {}",
             sent.lines(),
@@ -69,10 +67,5 @@ fn kill_rounds() {
     dump_verify_all(dev.data_dir());
     assert!(log_files(dev.data_dir(), &["log"]).len() > PARTITIONS as usize || rounds < 3, "segments rolled");
     dev.restart();
-    acknowledged.check(&read_all(&dev));
-}
-
-fn read_all(dev: &Dev) -> Reading {
-    let args = ["consume", TOPIC, "--from-beginning", "--timeout-ms", "2000", "-o", "json"];
-    reading(&dev.cli(&args).run().ok().stdout)
+    acknowledged.check(&read_all(dev.cli(&["consume", TOPIC])));
 }

@@ -146,14 +146,15 @@ fn topics_and_brokers_follow_their_resources() {
     let spec = |partitions: u32, config: Value| json!({"partitions": partitions, "replicationFactor": 3, "config": config});
     kubernetes.put_topic(TOPIC, spec(6, json!({"min.insync.replicas": 2, "retention.ms": 3_600_000})));
     kubernetes.await_reason(&events, "InSync");
-    assert_eq!(cluster.describe(TOPIC).len(), 6);
+    cluster.await_topic(TOPIC, "created", |partitions| partitions.len() == 6);
     kubernetes.put_topic(TOPIC, spec(PARTITIONS, json!({"min.insync.replicas": 2})));
-    eventually("the topic has grown", || {
-        (cluster.describe(TOPIC).len() == PARTITIONS as usize).then_some(())
-    });
+    cluster.await_topic(TOPIC, "extended", |partitions| partitions.len() == PARTITIONS as usize);
     kubernetes.await_reason(&events, "InSync");
-    let described = cluster.cli(&["topic", "describe", TOPIC]).run().ok().text();
-    assert!(described.contains("min.insync.replicas") && !described.contains("retention.ms"), "{described}");
+    // Any broker answers, and it may get a change later than the broker that the operator has asked.
+    eventually("only the named setting is left", || {
+        let described = cluster.cli(&["topic", "describe", TOPIC]).run().text();
+        (described.contains("min.insync.replicas") && !described.contains("retention.ms")).then_some(())
+    });
     for (config, partitions, reason) in [
         (json!({"retention.msec": 1}), PARTITIONS, "InvalidConfig"),
         (json!({"min.insync.replicas": 2}), 1, "PartitionsShrink"),
@@ -178,9 +179,10 @@ fn topics_and_brokers_follow_their_resources() {
     kubernetes.await_reason(&demo, "WaitingForBrokers");
     kubernetes.put_pod(4);
     cluster.join_broker(4, &[]);
+    // 36 replicas on 4 brokers are 9 each. A small difference is allowed. On a slow machine, the controller
+    // can take longer than `--quiet` to start the next moves, so the status does not tell that they are done.
+    eventually("the new broker has its share", || (replicas_of(&cluster, 4)? >= 7).then_some(()));
     kubernetes.await_reason(&demo, "AsWanted");
-    // 36 replicas on 4 brokers are 9 each. A small difference is allowed.
-    assert!(replicas_of(&cluster, 4).unwrap() >= 7, "{}", cluster.describe_cluster());
 
     // Scale in: the broker is drained while the operator is killed. Its pod is removed when it holds no
     // replicas.
@@ -193,7 +195,9 @@ fn topics_and_brokers_follow_their_resources() {
     producer.next_acks(&producer.partitions());
     operator.start();
     eventually("its pod may go", || (kubernetes.replicas() == 3).then_some(()));
-    assert_eq!(replicas_of(&cluster, 4), Some(0), "{}", cluster.describe_cluster());
+    // This changes nothing, and its answer is as new as the controller's metadata.
+    let drained = cluster.cli(&["broker", "drain", "4", "--no-wait"]).run().ok().text();
+    assert!(drained.contains("holds no replicas"), "{drained}");
     kubernetes.await_reason(&demo, "StoppingBroker");
     cluster.broker(4).stop();
     kubernetes.api.delete(&pod_path(4));
@@ -212,14 +216,16 @@ fn topics_and_brokers_follow_their_resources() {
     // Deleting the resource deletes the topic, or keeps it, as `deletionPolicy` says.
     kubernetes.put_topic("brief", json!({"deletionPolicy": "Delete"}));
     kubernetes.await_reason(&resource("topics", "brief"), "InSync");
+    let list = |broker| cluster.cli_at(broker, &["topic", "list"]).run().ok().text();
+    eventually("all brokers know the topic", || (1..=3).all(|id| list(id).contains("brief")).then_some(()));
     kubernetes.api.delete(&resource("topics", "brief"));
     eventually("the resource goes", || {
         kubernetes.api.get(&resource("topics", "brief")).is_none().then_some(())
     });
     kubernetes.api.delete(&events);
-    let listed = cluster.cli(&["topic", "list"]).run().ok().text();
-    assert!(listed.contains(TOPIC) && !listed.contains("brief"), "{listed}");
+    eventually("its topic goes", || (!list(1).contains("brief")).then_some(()));
     operator.stop();
+    assert!(list(1).contains(TOPIC), "the topic of the other resource stays");
     let lease = format!("apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases/thalweg-operator");
     assert_eq!(kubernetes.api.get(&lease).unwrap()["spec"]["holderIdentity"], "", "given back");
 

@@ -7,13 +7,10 @@ use crate::harness::{
 };
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::thread;
 
 const PARTITIONS: usize = 3;
 /// Key separator of the keyed topic: a space, because most log lines start with a timestamp or a host.
 const SEPARATOR: &str = " ";
-/// `--timeout-ms` of `consume`: after this time without a record, all records were read.
-const IDLE_MS: &str = "1500";
 
 #[test]
 #[ignore = "slow"]
@@ -82,13 +79,10 @@ fn round_trip(codec: &str) {
     check_reads_from_the_middle(&dev, &keyed);
 }
 
-/// Checks the two topics in parallel, because most of the time passes while `consume` waits for its timeout.
-/// Returns the keyed records.
+/// Checks the two topics, and returns the keyed records.
 fn check_both(dev: &Dev, input: &Input, when: &str) -> Vec<Consumed> {
-    thread::scope(|scope| {
-        scope.spawn(|| input.check_plain(dev, when));
-        input.check_keyed(dev, when)
-    })
+    input.check_plain(dev, when);
+    input.check_keyed(dev, when)
 }
 
 /// Reads from several offsets of each partition, through the indexes, and compares the records.
@@ -141,7 +135,7 @@ impl Input {
     }
 
     fn check_plain(&self, dev: &Dev, when: &str) {
-        let args = ["consume", "plain", "--from-beginning", "--timeout-ms", IDLE_MS];
+        let args = ["consume", "plain", "--from-beginning", "--until-end"];
         let output = dev.cli(&args).run().ok();
         let came = split_lines(&output.stdout);
         assert_eq!(came.len(), self.lines().count(), "{when}: lines came");
@@ -150,7 +144,7 @@ impl Input {
     }
 
     fn check_keyed(&self, dev: &Dev, when: &str) -> Vec<Consumed> {
-        let args = ["consume", "keyed", "--from-beginning", "--timeout-ms", IDLE_MS, "-f", dump_format()];
+        let args = ["consume", "keyed", "--from-beginning", "--until-end", "-f", dump_format()];
         let came = consumed(&dev.cli(&args).run().ok().stdout);
         let sent = self.split_keys();
         assert_eq!(came.len(), sent.len(), "{when}: records came");

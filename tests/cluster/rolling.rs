@@ -110,7 +110,7 @@ fn setup() -> Setup {
 /// read.
 fn check(cluster: &Cluster, load: Load, readers: Readers) -> Times {
     let written = load.finish();
-    let stored = load::read_all(cluster);
+    let stored = cluster.read_all(TOPIC);
     written.check(&stored);
     let given = readers.finish(written.count());
     given.check(&stored);

@@ -214,12 +214,22 @@ fn a_killed_server_of_the_latest_release_opens_completely() {
 
 #[test]
 #[ignore = "slow"]
-fn all_data_of_released_versions_opens_completely() {
-    for release in RELEASES {
-        check(release, "clean", &[]);
-        check(release, "killed", &[]);
-        check(release, "cluster", &["--brokers", "3", "--controllers", "3"]);
-    }
+fn a_stopped_server_of_each_release_opens_completely() {
+    RELEASES.into_iter().for_each(|release| check(release, "clean", &[]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_killed_server_of_each_earlier_release_opens_completely() {
+    RELEASES[..RELEASES.len() - 1].iter().for_each(|release| check(*release, "killed", &[]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cluster_of_each_release_opens_completely() {
+    RELEASES
+        .into_iter()
+        .for_each(|release| check(release, "cluster", &["--brokers", "3", "--controllers", "3"]));
 }
 
 #[test]

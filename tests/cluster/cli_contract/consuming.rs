@@ -15,8 +15,7 @@ fn ten_lines(dev: &Dev) {
 fn start_and_end_follow_the_flags() {
     let dev = Dev::start();
     ten_lines(&dev);
-    let consume =
-        |args: &[&str]| dev.cli(&["consume", "t", "--timeout-ms", "1500"]).args(args).run().ok().text();
+    let consume = |args: &[&str]| dev.cli(&["consume", "t", "--until-end"]).args(args).run().ok().text();
     let lines = |range: std::ops::Range<i32>| range.map(|n| format!("line {n}\n")).collect::<String>();
     assert_eq!(consume(&["--from-beginning"]), lines(0..10));
     assert_eq!(consume(&["--offset", "7"]), lines(7..10));

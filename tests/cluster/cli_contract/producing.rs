@@ -3,7 +3,7 @@
 use crate::harness::{Dev, consumed, dump_format};
 
 fn values(dev: &Dev, topic: &str) -> Vec<Vec<u8>> {
-    let args = ["consume", topic, "--from-beginning", "--timeout-ms", "1000", "-f", dump_format()];
+    let args = ["consume", topic, "--from-beginning", "--until-end", "-f", dump_format()];
     consumed(&dev.cli(&args).run().ok().stdout).into_iter().map(|record| record.sent.value).collect()
 }
 
@@ -95,7 +95,7 @@ fn refused_commands_exit_with_1_and_a_hint() {
 fn exported_json_records_can_be_written_again() {
     let dev = Dev::start();
     let exported = |topic: &str| {
-        let args = ["consume", topic, "--from-beginning", "--timeout-ms", "1000", "-o", "json"];
+        let args = ["consume", topic, "--from-beginning", "--until-end", "-o", "json"];
         dev.cli(&args).run().ok().text()
     };
     // Compare without topic, partition and offset, which differ in the copy.

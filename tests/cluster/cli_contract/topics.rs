@@ -42,7 +42,7 @@ fn a_topic_is_created_described_altered_and_deleted() {
 
     // The name can be used again, and the new topic has no old records.
     dev.cli(&create).run().ok();
-    let args = ["consume", "first", "--from-beginning", "--timeout-ms", "500"];
+    let args = ["consume", "first", "--from-beginning", "--until-end"];
     assert_eq!(dev.cli(&args).run().ok().text(), "");
 }
 

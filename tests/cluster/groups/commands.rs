@@ -23,7 +23,7 @@ fn read_once() -> (Dev, String) {
 /// Returns the number of lines that the group still receives.
 fn read(dev: &Dev, more: &[&str]) -> usize {
     let consume = ["consume", TOPIC, "--group", GROUP, "--auto-offset-reset", "earliest"];
-    let output = dev.cli(&consume).args(["--timeout-ms", "3000"]).args(more).run().ok();
+    let output = dev.cli(&consume).args(["--until-end"]).args(more).run().ok();
     output.text().lines().count()
 }
 

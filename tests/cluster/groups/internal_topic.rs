@@ -23,13 +23,13 @@ fn the_internal_topic_is_decoded_on_request() {
     let plain = dev.cli(&["consume", INTERNAL, "--from-beginning"]).run();
     plain.refused(&["internal topic", "hint: ", "--include-internal", "--formatter offsets"]);
     let consume = ["consume", INTERNAL, "--include-internal", "--formatter", "offsets", "--from-beginning"];
-    let text = dev.cli(&consume).args(["--timeout-ms", "2000"]).run().ok().text();
+    let text = dev.cli(&consume).args(["--until-end"]).run().ok().text();
     let committed = |line: &&str| {
         let has = |field| line.split('\t').any(|found| found == field);
         has("Kind: offset") && has("Group: g") && has("Topic: t") && has("Partition: 0") && has("Offset: 3")
     };
     assert!(text.lines().any(|line| committed(&line)), "{text}");
-    let json = dev.cli(&consume).args(["--timeout-ms", "2000", "-o", "json"]).run().ok().text();
+    let json = dev.cli(&consume).args(["--until-end", "-o", "json"]).run().ok().text();
     let records: Vec<Value> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let of =
         |kind: &str| records.iter().filter(|record| record["kind"] == kind && record["group"] == "g").count();

@@ -17,8 +17,10 @@ use tempfile::TempDir;
 
 /// Time limit for what the cluster does by itself, even on a slow machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// How often to check the cluster.
-const POLL: Duration = Duration::from_millis(100);
+/// The shortest pause between two checks of the cluster.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause between them.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// All servers on one machine, and their folders. Dropping the cluster kills all servers.
 pub struct Cluster {
@@ -420,13 +422,21 @@ impl Drop for Cluster {
 
 /// Calls `look` until it returns a value. Fails after a time limit.
 #[track_caller]
-pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let begun = Instant::now();
+pub fn eventually<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
+    let Some(found) = poll(look) else { panic!("{what}: not within {TIMEOUT:?}") };
+    found
+}
+
+/// Calls `look` until it returns a value, or until the time limit has passed.
+fn poll<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(found) = look() {
+        let begun = Instant::now();
+        let found = look();
+        if found.is_some() || Instant::now() >= deadline {
             return found;
         }
-        assert!(begun.elapsed() < TIMEOUT, "{what}: not within {TIMEOUT:?}");
-        thread::sleep(POLL);
+        // Many checks start a command, which takes processor time from the servers.
+        thread::sleep((3 * begun.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }

@@ -1,5 +1,7 @@
 //! A producer that writes continuously, and the acknowledgements that it received.
 
+use super::IS_OPTIMISED;
+use super::cli::Cli;
 use super::running_command::RunningCommand;
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -18,16 +20,21 @@ const PADDING: usize = 400;
 /// Speed of the input: a number of lines at once, then a pause.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    pub burst: u64,
-    pub pause: Duration,
+    burst: u64,
+    pause: Duration,
 }
 
+// An unoptimised build gets a lower rate. Above what the servers can take, a slow machine makes a test
+// longer, and the longer test then has more records to check.
 impl Pace {
-    /// About as fast as one server acknowledges. A higher rate would only fill the producer's buffer and slow
-    /// down the test.
-    pub const FAST: Pace = Pace { burst: 64, pause: Duration::from_millis(2) };
+    /// About as fast as one server acknowledges.
+    pub const FAST: Pace = Pace::of(64, if IS_OPTIMISED { 2 } else { 16 });
     /// A few hundred lines per second at an even rate: every partition gets records continuously.
-    pub const EVEN: Pace = Pace { burst: 6, pause: Duration::from_millis(6) };
+    pub const EVEN: Pace = if IS_OPTIMISED { Pace::of(6, 6) } else { Pace::of(12, 30) };
+
+    const fn of(burst: u64, pause_ms: u64) -> Pace {
+        Pace { burst, pause: Duration::from_millis(pause_ms) }
+    }
 }
 
 /// An idempotent producer with acks=all. A thread writes its input lines.
@@ -262,21 +269,18 @@ fn shown(value: &str) -> &str {
     value.trim_end_matches('x')
 }
 
-/// Parses the output of `consume -o json` for a whole topic. Offsets must start at 0 and have no gaps or
-/// duplicates.
+/// Reads a whole topic with a `consume` command that names it. Offsets must start at 0 and have no gaps or
+/// duplicates, and each value must be one line.
 #[track_caller]
-pub fn reading(output: &[u8]) -> Reading {
+pub fn read_all(consume: Cli) -> Reading {
+    let output = consume.args(["--from-beginning", "--until-end", "-f", "%p %o %s\\n"]).run().ok();
     let mut stored = Reading::new();
-    for line in output.split(|b| *b == b'\n').filter(|line| !line.is_empty()) {
-        let record: serde_json::Value = serde_json::from_slice(line).unwrap();
-        let (partition, offset) = position(line);
-        let values = stored.entry(partition).or_default();
-        assert_eq!(
-            offset,
-            i64::try_from(values.len()).unwrap(),
-            "partition {partition}: a gap or a duplicate"
-        );
-        values.push(record["value"].as_str().unwrap().to_owned());
+    for line in output.text().lines() {
+        let (partition, rest) = line.split_once(' ').unwrap();
+        let (offset, value) = rest.split_once(' ').unwrap();
+        let values = stored.entry(partition.parse().unwrap()).or_default();
+        assert_eq!(offset.parse(), Ok(values.len()), "partition {partition}: a gap or a duplicate");
+        values.push(value.to_owned());
     }
     stored
 }

@@ -28,7 +28,7 @@ pub use batches::{batch, batch_of, reseal, stamped};
 pub use certificates::Certificates;
 pub use cli::{Cli, Output, from_workspace, program, program_under_test};
 pub use cluster::{Cluster, PartitionState, Setup, eventually};
-pub use continuous_producer::{Acknowledged, ContinuousProducer, Pace, Reading, reading};
+pub use continuous_producer::{Acknowledged, ContinuousProducer, Pace, Reading, read_all};
 pub use dev::Dev;
 pub use folders::copy_folder;
 pub use groups::{OffsetWatch, assigned, await_group, await_sizes, group_json, owners};
@@ -44,3 +44,6 @@ pub use running_command::RunningCommand;
 pub use server::Server;
 pub use small_disk::SmallDisk;
 pub use transactional::{Transactional, committed_values, repeated};
+
+/// Whether this is a release build, whose servers are about twenty times faster.
+pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);

@@ -1,8 +1,6 @@
 //! A broker is disconnected from the network while it leads partitions.
 
-use crate::harness::{
-    Acknowledged, Cluster, ContinuousProducer, Namespaces, Pace, RunningCommand, Setup, reading,
-};
+use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Namespaces, Pace, RunningCommand, Setup};
 use std::time::Duration;
 
 #[test]
@@ -59,8 +57,7 @@ fn a_disconnected_leader_acknowledges_nothing_and_truncates_its_log() {
     let sent = producer.finish(false);
 
     let described = cluster.await_in_sync("t");
-    let args = ["consume", "t", "--from-beginning", "--timeout-ms", "3000", "-o", "json"];
-    let stored = reading(&cluster.cli(&args).run().ok().stdout);
+    let stored = cluster.read_all("t");
     let mut acknowledged = Acknowledged::default();
     acknowledged.add(&sent);
     acknowledged.check(&stored);

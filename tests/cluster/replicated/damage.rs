@@ -133,7 +133,8 @@ fn records_missing_on_a_restored_leader_are_kept_by_others() {
     cluster.broker(1).start();
     cluster.broker(2).start();
     cluster.await_in_sync(TOPIC);
-    assert_eq!(read(&cluster), lines(0, RECORDS / 2) + "new\n");
+    let stored = cluster.cli(&["consume", TOPIC, "--from-beginning", "--until-end"]).run().ok().text();
+    assert_eq!(stored, lines(0, RECORDS / 2) + "new\n");
 
     let restore = ["cluster", "set-aside", "restore", TOPIC, "--as", "lost"];
     cluster.cli(&restore).run().ok();

@@ -1,6 +1,6 @@
 //! A leading broker is frozen (SIGSTOP), and still considers itself the leader when it continues.
 
-use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Pace, eventually, reading, within};
+use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Pace, eventually, within};
 use std::time::Duration;
 use thalweg_proto::v1::{self, produce_request::Payload};
 
@@ -27,8 +27,7 @@ fn a_leader_that_freezes_is_replaced_and_comes_back_as_a_follower() {
     let sent = producer.finish(false);
 
     let described = cluster.await_in_sync("t");
-    let args = ["consume", "t", "--from-beginning", "--timeout-ms", "3000", "-o", "json"];
-    let stored = reading(&cluster.cli(&args).run().ok().stdout);
+    let stored = cluster.read_all("t");
     let mut acknowledged = Acknowledged::default();
     acknowledged.add(&sent);
     acknowledged.check(&stored);

@@ -1,6 +1,6 @@
 //! Brokers join, are drained and removed, and return with an empty disk.
 
-use crate::harness::{Cluster, ContinuousProducer, Pace, eventually, reading};
+use crate::harness::{Cluster, ContinuousProducer, Pace, eventually};
 use serde_json::Value;
 
 const TOPIC: &str = "t";
@@ -100,6 +100,5 @@ fn a_rolling_restart_interrupts_nothing() {
         cluster.leading_controller();
     }
     let sent = producer.finish(false);
-    let args = ["consume", TOPIC, "--from-beginning", "--timeout-ms", "3000", "-o", "json"];
-    sent.check(&reading(&cluster.cli(&args).run().ok().stdout), false);
+    sent.check(&cluster.read_all(TOPIC), false);
 }

@@ -64,7 +64,13 @@ impl Fault {
 #[test]
 #[ignore = "slow"]
 fn random_kills_lose_nothing() {
-    torture(Cluster::start(), None, &["segment.bytes=1048576"], rounds(ROUNDS), Fault::any);
+    torture(
+        Cluster::start(),
+        None,
+        &["segment.bytes=1048576", "segment.ms=10000"],
+        rounds(ROUNDS),
+        Fault::any,
+    );
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::times::Times;
 use super::{PARTITIONS, TOPIC};
-use crate::harness::{Cluster, Reading, reading};
+use crate::harness::{IS_OPTIMISED, Reading};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -15,8 +15,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 const PRODUCERS: usize = 3;
 /// Number of different keys of each producer.
 const KEYS: u64 = 13;
-/// Time between two records of one producer.
-const PACE: Duration = Duration::from_millis(5);
+/// Time between two records of one producer. Each is a request of its own, and unoptimised servers must be
+/// able to keep up.
+const PACE: Duration = Duration::from_millis(if IS_OPTIMISED { 5 } else { 40 });
 /// Padding of each record in bytes.
 const PADDING: usize = 200;
 
@@ -141,13 +142,6 @@ async fn produce(
         }
     }
     written
-}
-
-/// Reads the whole topic.
-#[track_caller]
-pub fn read_all(cluster: &Cluster) -> Reading {
-    let args = ["consume", TOPIC, "--from-beginning", "--timeout-ms", "3000", "-o", "json"];
-    reading(&cluster.cli(&args).run().ok().stdout)
 }
 
 impl Record {

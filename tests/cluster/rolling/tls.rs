@@ -1,6 +1,6 @@
 //! A cluster changes from plaintext to TLS and access control, and to another CA, while clients use it.
 
-use super::load::{self, Load};
+use super::load::{Load, Record};
 use super::{CALM, PARTITIONS, Process, TOPIC, WHOLE_AGAIN_MS, order, restart, server_of, setup, start};
 use crate::harness::{Certificates, Cli, Cluster, Reading, Setup, from_workspace, program_under_test};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use thalweg_client::{Client, ClientConfig, ConsumerConfig, OffsetReset, Tls, Token};
 
-/// Time limit until the consumer has read everything.
+/// Time limit for the next record of the consumer.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often servers and clients look for replaced files in the test that replaces the CA.
@@ -32,9 +32,15 @@ impl Reader {
         Reader { wanted, thread }
     }
 
-    fn finish(self, records: usize) -> Reading {
-        self.wanted.store(records, Ordering::Relaxed);
-        self.thread.join().unwrap_or_else(|why| std::panic::resume_unwind(why))
+    /// Checks that the topic has the written records, and that the member has read them.
+    #[track_caller]
+    fn check(self, cluster: &Cluster, written: &Record) {
+        // This comes first: until then, the member waits for more records, and its time limit runs.
+        self.wanted.store(written.count(), Ordering::Relaxed);
+        let given = self.thread.join().unwrap_or_else(|why| std::panic::resume_unwind(why));
+        let stored = cluster.read_all(TOPIC);
+        written.check(&stored);
+        assert!(given == stored, "the consumer got every record once and in order");
     }
 }
 
@@ -92,9 +98,7 @@ fn a_cluster_changes_to_tls_and_access_control_without_an_error_for_clients() {
     load.begin("after it");
     std::thread::sleep(CALM);
     let written = load.finish();
-    let stored = load::read_all(&cluster);
-    written.check(&stored);
-    assert!(reader.finish(written.count()) == stored, "the consumer got every record once and in order");
+    reader.check(&cluster, &written);
     println!("{}", written.times());
 }
 
@@ -129,9 +133,7 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
         restart(&mut cluster, Process::Broker(i32::try_from(step).unwrap()), None);
     }
     let written = load.finish();
-    let stored = load::read_all(&cluster);
-    written.check(&stored);
-    assert!(reader.finish(written.count()) == stored, "the consumer got every record once and in order");
+    reader.check(&cluster, &written);
     std::fs::write(next.path("old.crt"), old_ca).unwrap();
     let refused = Cli::new(&["topic", "list", "--bootstrap", cluster.endpoint(1)])
         .args(["--tls-ca-file", &next.path("old.crt")])
@@ -194,9 +196,7 @@ fn a_secured_cluster_is_upgraded_without_an_error_for_clients() {
     restart(&mut cluster, Process::Broker(1), None);
     transaction(&cluster);
     let written = load.finish();
-    let stored = load::read_all(&cluster);
-    written.check(&stored);
-    assert!(reader.finish(written.count()) == stored, "the consumer got every record once and in order");
+    reader.check(&cluster, &written);
     let committed =
         ["consume", "other", "--from-beginning", "--isolation", "read-committed", "--max-records", "10"];
     assert_eq!(cluster.cli(&committed).run().ok().text(), "one\n".repeat(10));

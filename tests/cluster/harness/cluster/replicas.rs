@@ -2,19 +2,23 @@
 
 use super::{Cluster, PartitionState};
 use crate::harness::cli::Cli;
-use crate::harness::continuous_producer::{Acknowledged, Sent, reading};
+use crate::harness::continuous_producer::{Acknowledged, Reading, Sent, read_all};
 use crate::harness::logs::segments;
-use serde_json::Value;
 use thalweg_core::batch::BatchIter;
 
 impl Cluster {
+    /// Reads a whole topic.
+    #[track_caller]
+    pub fn read_all(&self, topic: &str) -> Reading {
+        read_all(self.cli(&["consume", topic]))
+    }
+
     /// Checks that a topic holds every acknowledged line once, at its acknowledged offset. Then stops these
     /// brokers, which must hold all replicas of the topic, and compares the replicas.
     #[track_caller]
     pub fn check_stored(&mut self, topic: &str, sent: &Sent, brokers: &[i32]) {
         let described = self.await_in_sync(topic);
-        let args = ["consume", topic, "--from-beginning", "--timeout-ms", "3000", "-o", "json"];
-        let stored = reading(&self.cli(&args).run().ok().stdout);
+        let stored = self.read_all(topic);
         let mut acknowledged = Acknowledged::default();
         acknowledged.add(sent);
         acknowledged.check(&stored);
@@ -56,18 +60,11 @@ impl Cluster {
                     first.1.iter().zip(&other.1).position(|(a, b)| a != b)
                 );
             }
-            let dumps: Vec<String> = partition
-                .replicas
-                .iter()
-                .map(|broker| {
-                    self.dump_below(*broker, topic, partition.partition, committed(partition.partition))
-                })
-                .collect();
-            assert!(
-                dumps.windows(2).all(|pair| pair[0] == pair[1]),
-                "{topic}-{}: log dump differs",
-                partition.partition
-            );
+            for broker in &partition.replicas {
+                for segment in segments(&self.broker_dir(*broker), topic, partition.partition) {
+                    Cli::new(&["log", "dump", "--verify"]).args([segment]).run().ok();
+                }
+            }
         }
     }
 
@@ -94,25 +91,5 @@ impl Cluster {
         let next = next.unwrap_or(0);
         assert!(next >= end, "broker {broker}, {topic}-{partition}: ends at {next}, but {end} was committed");
         bytes
-    }
-
-    /// Returns the output of `log dump` for one replica's records below an offset. Fails if it finds damage.
-    fn dump_below(&self, broker: i32, topic: &str, partition: i32, end: i64) -> String {
-        let mut dumped = String::new();
-        for segment in segments(&self.broker_dir(broker), topic, partition) {
-            Cli::new(&["log", "dump", "--verify"]).args([&segment]).run().ok();
-            let output = Cli::new(&["log", "dump", "--records", "-o", "json"]).args([&segment]).run().ok();
-            for line in output.text().lines() {
-                let mut line: Value = serde_json::from_str(line).unwrap();
-                let Some(offset) = line["offset"].as_i64() else { continue };
-                if offset < end {
-                    // Segments may start at different offsets in each replica.
-                    line.as_object_mut().unwrap().remove("position");
-                    dumped.push_str(&line.to_string());
-                    dumped.push('\n');
-                }
-            }
-        }
-        dumped
     }
 }

@@ -1,10 +1,8 @@
 //! Reads the state of a cluster with its commands.
 
-use super::{Cluster, POLL, TIMEOUT};
+use super::{Cluster, eventually, poll};
 use crate::harness::cli::Output;
 use serde_json::Value;
-use std::thread;
-use std::time::Instant;
 
 /// State of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,13 +31,11 @@ fn states(output: &Output) -> Vec<PartitionState> {
 }
 
 impl Cluster {
-    /// Returns the state of a topic's partitions.
+    /// Returns the state of a topic's partitions. Any broker answers, and it may not know the latest change
+    /// yet. To check a change, use [`await_topic`](Cluster::await_topic).
+    #[track_caller]
     pub fn describe(&self, topic: &str) -> Vec<PartitionState> {
-        states(&self.describe_topic(topic).ok())
-    }
-
-    fn describe_topic(&self, topic: &str) -> Output {
-        self.cli(&["topic", "describe", topic, "-o", "json"]).run()
+        self.await_topic(topic, "known", |_| true)
     }
 
     /// Returns the output of `cluster describe -o json`.
@@ -57,18 +53,16 @@ impl Cluster {
         what: &str,
         wanted: impl Fn(&[PartitionState]) -> bool,
     ) -> Vec<PartitionState> {
-        let begun = Instant::now();
-        loop {
-            let described = self.describe_topic(topic);
+        let mut partitions = Vec::new();
+        let reached = poll(|| {
+            let described = self.cli(&["topic", "describe", topic, "-o", "json"]).run();
             // The broker that answers may not know a new topic yet.
             let is_unknown = described.stderr.contains("UNKNOWN_TOPIC");
-            let partitions = if is_unknown { Vec::new() } else { states(&described.ok()) };
-            if !is_unknown && wanted(&partitions) {
-                return partitions;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "{topic} is not {what}: {partitions:#?}");
-            thread::sleep(POLL);
-        }
+            partitions = if is_unknown { Vec::new() } else { states(&described.ok()) };
+            (!is_unknown && wanted(&partitions)).then_some(())
+        });
+        assert!(reached.is_some(), "{topic} is not {what}: {partitions:#?}");
+        partitions
     }
 
     /// Waits until all replicas of a topic are in sync.
@@ -82,14 +76,8 @@ impl Cluster {
     /// Waits until a controller leads, and returns its id.
     #[track_caller]
     pub fn leading_controller(&self) -> u64 {
-        let begun = Instant::now();
-        loop {
-            let leader = self.describe_cluster()["controller_leader_id"].as_u64().unwrap();
-            if leader > 0 {
-                return leader;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "the controllers have no leader");
-            thread::sleep(POLL);
-        }
+        eventually("a controller leads", || {
+            Some(self.describe_cluster()["controller_leader_id"].as_u64().unwrap()).filter(|id| *id > 0)
+        })
     }
 }
