@@ -116,8 +116,7 @@ impl Kubernetes {
         });
         let file = folder.join("kubeconfig");
         std::fs::write(&file, config.to_string()).unwrap();
-        let args =
-            ["operator", "--identity", "operator-1", "--resync", "1s", "--step", "200ms", "--quiet", "3s"];
+        let args = ["operator", "--identity", "operator-1", "--resync", "1s", "--step", "200ms"];
         let mut args: Vec<String> = args.iter().chain(more).map(|arg| (*arg).to_owned()).collect();
         args.extend(["--kubeconfig".to_owned(), file.to_str().unwrap().to_owned()]);
         Server::new("operator", None, args, folder.join("operator.log"))
@@ -179,10 +178,9 @@ fn topics_and_brokers_follow_their_resources() {
     kubernetes.await_reason(&demo, "WaitingForBrokers");
     kubernetes.put_pod(4);
     cluster.join_broker(4, &[]);
-    // 36 replicas on 4 brokers are 9 each. A small difference is allowed. On a slow machine, the controller
-    // can take longer than `--quiet` to start the next moves, so the status does not tell that they are done.
-    eventually("the new broker has its share", || (replicas_of(&cluster, 4)? >= 7).then_some(()));
     kubernetes.await_reason(&demo, "AsWanted");
+    // 36 replicas on 4 brokers are 9 each. A small difference is allowed.
+    assert!(replicas_of(&cluster, 4).unwrap() >= 7, "{}", cluster.describe_cluster());
 
     // Scale in: the broker is drained while the operator is killed. Its pod is removed when it holds no
     // replicas.

@@ -24,8 +24,8 @@ pub struct Pace {
     pause: Duration,
 }
 
-// An unoptimised build gets a lower rate. Above what the servers can take, a slow machine makes a test
-// longer, and the longer test then has more records to check.
+// An unoptimised build gets a lower rate. Overloaded servers make a test longer, and a longer test has more
+// records to check.
 impl Pace {
     /// About as fast as one server acknowledges.
     pub const FAST: Pace = Pace::of(64, if IS_OPTIMISED { 2 } else { 16 });

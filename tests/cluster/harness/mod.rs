@@ -45,5 +45,5 @@ pub use server::Server;
 pub use small_disk::SmallDisk;
 pub use transactional::{Transactional, committed_values, repeated};
 
-/// Whether this is a release build, whose servers are about twenty times faster.
+/// Whether the tests are a release build. Their servers can then take a much higher load.
 pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);
