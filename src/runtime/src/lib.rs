@@ -4,6 +4,7 @@
 
 mod batch_history;
 pub mod blocking;
+pub mod byte_budget;
 pub mod clock;
 mod coalesce_writes;
 pub mod config;
