@@ -5,7 +5,6 @@
 //! includes everything that was written before.
 
 pub mod extents;
-pub mod queues;
 mod snapshot;
 
 pub use snapshot::{GroupSize, KnownLag, LagSnapshot, PartitionLag};
@@ -13,6 +12,7 @@ pub use snapshot::{GroupSize, KnownLag, LagSnapshot, PartitionLag};
 use self::extents::Lag;
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
+use crate::queues;
 use crate::reply_queue::Responder;
 use crate::shard::ShardCall;
 use snapshot::Extent;
@@ -106,7 +106,7 @@ async fn take_snapshot(node: &Node) -> LagSnapshot {
     let with_records = with_records(all, &extents).collect();
     partitions.sort_by(|a, b| (&a.group, &a.at).cmp(&(&b.group, &b.at)));
     groups.sort_by(|a, b| a.id.cmp(&b.id));
-    let (queues, now) = (queues::figures(node).await, node.now());
+    let (queues, now) = (queues::lag::figures(node).await, node.now());
     let mut snapshot = LagSnapshot { taken_at: Some(now.wall), groups, partitions, with_records, queues };
     snapshot.learn(&extents, &before, now.mono);
     snapshot
@@ -132,7 +132,7 @@ fn committed(group: v1::GroupDescription) -> Vec<PartitionLag> {
     partitions.collect()
 }
 
-async fn ask(node: &Node, shard: PartitionId, what: ShardCall) -> Option<Reply> {
+pub async fn ask(node: &Node, shard: PartitionId, what: ShardCall) -> Option<Reply> {
     let (responder, told) = Responder::local();
     let call = Call { id: node.next_call(), what, responder, until: Some(Instant::now() + SHARD_TIMEOUT) };
     node.groups.send(shard, Message::Calls(vec![call])).ok()?;

@@ -1,8 +1,9 @@
 //! Connections to the internal ports of partition leaders.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use thalweg_client::controllers::MetadataStore;
 use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
@@ -86,8 +87,7 @@ impl Leaders {
 
     /// A connection to a leader.
     pub fn channel(&self, leader: &Leader, what: ChannelUse) -> Result<Channel, ApiError> {
-        // Each change is a single map operation, so the map is consistent even if the lock is poisoned.
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         let key = (Arc::clone(&leader.endpoint), what);
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());

@@ -3,9 +3,10 @@
 
 use crate::reply_queue::Responder;
 use crate::shard::CallId;
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use thalweg_core::{LeaseEpoch, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -66,8 +67,7 @@ impl<C> Default for Mailboxes<C> {
 impl<C> Mailboxes<C> {
     /// Sends a message to a shard. Returns the message if the shard is not here.
     pub fn send(&self, shard: PartitionId, message: Message<C>) -> Result<(), Message<C>> {
-        // Each change is a single map operation, so the map is consistent even if the lock is poisoned.
-        let mailboxes = self.mailboxes.read().unwrap_or_else(PoisonError::into_inner);
+        let mailboxes = self.mailboxes.read();
         match mailboxes.get(&shard) {
             Some(mailbox) => mailbox.messages.send(message).map_err(|error| error.0),
             None => Err(message),
@@ -76,12 +76,12 @@ impl<C> Mailboxes<C> {
 
     /// Adds the mailbox of a shard. Replaces an earlier one.
     pub fn open(&self, shard: PartitionId, mailbox: ShardMailbox<C>) {
-        self.mailboxes.write().unwrap_or_else(PoisonError::into_inner).insert(shard, mailbox);
+        self.mailboxes.write().insert(shard, mailbox);
     }
 
     /// Removes the mailbox of that lease, unless another lease has replaced it.
     pub fn close(&self, shard: PartitionId, epoch: LeaseEpoch) {
-        let mut mailboxes = self.mailboxes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut mailboxes = self.mailboxes.write();
         if mailboxes.get(&shard).is_some_and(|mailbox| mailbox.epoch == epoch) {
             mailboxes.remove(&shard);
         }
@@ -89,13 +89,13 @@ impl<C> Mailboxes<C> {
 
     /// Whether the shard is loaded or served here under that lease.
     pub fn is_open(&self, shard: PartitionId, epoch: LeaseEpoch) -> bool {
-        let mailboxes = self.mailboxes.read().unwrap_or_else(PoisonError::into_inner);
+        let mailboxes = self.mailboxes.read();
         mailboxes.get(&shard).is_some_and(|mailbox| mailbox.epoch == epoch)
     }
 
     /// Marks the shard of that lease as loaded.
     pub fn set_served(&self, shard: PartitionId, epoch: LeaseEpoch) {
-        let mailboxes = self.mailboxes.read().unwrap_or_else(PoisonError::into_inner);
+        let mailboxes = self.mailboxes.read();
         if let Some(mailbox) = mailboxes.get(&shard).filter(|mailbox| mailbox.epoch == epoch) {
             mailbox.served.store(true, Ordering::Release);
         }
@@ -103,14 +103,14 @@ impl<C> Mailboxes<C> {
 
     /// The shards that are loaded and served.
     pub fn list_served(&self) -> Vec<PartitionId> {
-        let mailboxes = self.mailboxes.read().unwrap_or_else(PoisonError::into_inner);
+        let mailboxes = self.mailboxes.read();
         let served = mailboxes.iter().filter(|(_, mailbox)| mailbox.served.load(Ordering::Acquire));
         served.map(|(shard, _)| *shard).collect()
     }
 
     /// The number of shards that are loaded or served here.
     pub fn len(&self) -> usize {
-        self.mailboxes.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.mailboxes.read().len()
     }
 
     /// The number of shards that are loaded and served.

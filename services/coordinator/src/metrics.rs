@@ -4,7 +4,7 @@ use crate::budget::{BUDGET_UNIT, units};
 use crate::counters::Counters;
 use crate::lag::LagSnapshot;
 use crate::node::Node;
-use crate::queue_metrics as queues;
+use crate::queues::metrics as queues;
 use crate::transactions::metrics as transactions;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

@@ -8,7 +8,7 @@ use crate::leaders::Leaders;
 use crate::mailboxes::{Mailboxes, Message};
 use crate::markers::MarkerSender;
 use crate::membership::Membership;
-use crate::queue_orders::{MAX_BUSY_ORDERS, MAX_WAITING_SCANS};
+use crate::queues::orders::{MAX_BUSY_ORDERS, MAX_WAITING_SCANS};
 use crate::serving::AppendStreams;
 use crate::shard::{CallId, ClusterTopics, Now, ShardCall, ShardId};
 use crate::transactions::{TransactionCall, TransactionMetrics};

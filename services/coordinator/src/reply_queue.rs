@@ -2,8 +2,9 @@
 
 use crate::budget::units;
 use crate::shard::{CallId, ShardId};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use thalweg_core::ErrorCode;
 use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::ApiError;
@@ -143,12 +144,12 @@ struct State {
 impl ReplyQueue {
     /// Stores to which shard a call was sent.
     pub fn add_call(&self, id: u64, shard: ShardId, call: CallId) {
-        self.lock().calls.insert(id, (shard, call));
+        self.state.lock().calls.insert(id, (shard, call));
     }
 
     /// The shard and id of a call that is not answered yet.
     pub fn find_call(&self, id: u64) -> Option<(ShardId, CallId)> {
-        self.lock().calls.get(&id).copied()
+        self.state.lock().calls.get(&id).copied()
     }
 
     fn push(&self, id: u64, reply: Result<Reply, ApiError>, permits: Permits) {
@@ -162,7 +163,7 @@ impl ReplyQueue {
             reply = refused(ApiError::new(ErrorCode::InvalidRequest, too_large(bytes)));
             bytes = reply.encoded_len();
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.calls.remove(&id);
         if !state.is_closed {
             state.replies.push_back((reply, bytes, permits));
@@ -173,7 +174,7 @@ impl ReplyQueue {
 
     /// The replies for the next message; empty if there are none. Gives back their budget.
     pub fn take(&self) -> Vec<GroupReply> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (mut replies, mut bytes) = (Vec::new(), 0);
         while let Some((_, more, _)) = state.replies.front() {
             bytes += more;
@@ -192,21 +193,16 @@ impl ReplyQueue {
 
     /// Whether all calls are answered and all replies are taken.
     pub fn is_idle(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.calls.is_empty() && state.replies.is_empty()
     }
 
     /// Closes the queue, because the stream is gone. Returns the calls that are not answered.
     pub fn close(&self) -> Vec<(ShardId, CallId)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_closed = true;
         state.replies.clear();
         std::mem::take(&mut state.calls).into_values().collect()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        // No code panics halfway through a change, so the data is consistent even if the lock is poisoned.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

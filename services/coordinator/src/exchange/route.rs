@@ -4,6 +4,7 @@ use super::list::{GROUPS, Lists, TRANSACTIONS};
 use crate::lag;
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
+use crate::queues;
 use crate::reply_queue::{ReplyQueue, Responder};
 use crate::schemas::SchemaLog;
 use crate::serving::{Groups, HostedShard, not_coordinator};
@@ -304,7 +305,7 @@ fn complete_description(node: &Arc<Node>, responder: Responder) -> Responder {
             Ok(Reply::Queue(mut reply)) => {
                 if let Some(queue) = &mut reply.description {
                     queue.coordinator_id = node.config.node_id.get();
-                    lag::queues::complete(&node.lag, queue.partitions.iter_mut(), since).await;
+                    queues::lag::complete(&node.lag, queue.partitions.iter_mut(), since).await;
                 }
                 Ok(Reply::Queue(reply))
             }

@@ -4,9 +4,10 @@ use super::snapshot::{Extent, LagSnapshot};
 use crate::config::CoordinatorIntervals;
 use crate::leaders::{ChannelUse, Leader, Leaders};
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_core::{Offset, TopicPartition};
 use thalweg_proto::v1;
@@ -43,12 +44,12 @@ impl Lag {
     }
 
     pub(super) fn set_snapshot(&self, snapshot: LagSnapshot) {
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+        *self.snapshot.lock() = Arc::new(snapshot);
     }
 
     /// The last measured lag of all groups.
     pub fn snapshot(&self) -> Arc<LagSnapshot> {
-        Arc::clone(&self.snapshot.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.snapshot.lock())
     }
 
     /// All partitions of the topics to which these partitions belong, in order.
@@ -70,7 +71,7 @@ impl Lag {
         let mut found = BTreeMap::new();
         let mut asked: BTreeMap<Arc<str>, (Leader, Vec<TopicPartition>)> = BTreeMap::new();
         {
-            let known = self.lock_extents();
+            let known = self.extents.lock();
             for at in wanted {
                 match known.get(&at) {
                     Some((when, extent)) if *when >= since => {
@@ -96,7 +97,7 @@ impl Lag {
         let told = stream::iter(questions.into_iter().map(|(leader, piece)| self.ask(leader, piece)));
         let told: Vec<_> = told.buffer_unordered(MAX_LEADERS_AT_ONCE).collect().await;
         if !told.is_empty() {
-            let mut known = self.lock_extents();
+            let mut known = self.extents.lock();
             known.retain(|_, (when, _)| when.elapsed() < CACHE_TIME);
             for (at, extent) in told.into_iter().flatten() {
                 known.insert(at.clone(), (now, extent));
@@ -138,11 +139,6 @@ impl Lag {
                 (at, Extent { start, end: Offset(result.offset) })
             })
             .collect()
-    }
-
-    fn lock_extents(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, (Instant, Extent)>> {
-        // A cache. Each change is a single operation, so it is consistent even if the lock is poisoned.
-        self.extents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The lag of all groups at one point in time. If a leader does not answer, the last known lag is kept for a
 //! while.
 
-use super::queues::QueueFigures;
+use crate::queues::lag::QueueFigures;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_core::group::{GroupId, total_lag};
@@ -127,7 +127,7 @@ impl LagSnapshot {
 impl Extent {
     /// The number of records that a group with this committed offset still has to read. Deleted records do
     /// not count. If the committed offset is beyond the end, the result is 0.
-    pub(super) fn unread(self, committed: Offset) -> i64 {
+    pub(crate) fn unread(self, committed: Offset) -> i64 {
         self.end.get().saturating_sub(committed.max(self.start).get()).max(0)
     }
 }

@@ -11,9 +11,10 @@
 use super::acks::{AppendAck, StreamError};
 use crate::leaders::{ChannelUse, Leader, Leaders};
 use futures_util::{Stream, StreamExt, stream::poll_fn};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
@@ -55,11 +56,6 @@ pub struct AppendHandle {
     acks: mpsc::UnboundedReceiver<AppendAck>,
 }
 
-// No code panics while it holds these locks, so the values are consistent even if a lock is poisoned.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl AppendStreams {
     /// No stream is open yet.
     pub fn new(leaders: Arc<Leaders>) -> AppendStreams {
@@ -73,13 +69,13 @@ impl AppendStreams {
 
     /// A handle to the stream to that broker. Opens the stream if necessary.
     pub fn handle(&self, leader: &Leader) -> Result<AppendHandle, ApiError> {
-        let mut streams = lock(&self.streams);
+        let mut streams = self.streams.lock();
         if let Some(handle) = streams.get(&leader.endpoint).and_then(AppendStream::handle) {
             return Ok(handle);
         }
         let stream = AppendStream::open(self.leaders.channel(leader, ChannelUse::Appends)?);
         // Remove streams that have ended, for example because their broker left.
-        streams.retain(|_, stream| lock(&stream.state).ended.is_none());
+        streams.retain(|_, stream| stream.state.lock().ended.is_none());
         streams.insert(Arc::clone(&leader.endpoint), Arc::clone(&stream));
         AppendStream::handle(&stream)
             .ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, "the stream broke as it was opened"))
@@ -97,7 +93,7 @@ impl AppendStream {
     }
 
     fn handle(self: &Arc<AppendStream>) -> Option<AppendHandle> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.ended.is_some() {
             return None;
         }
@@ -109,7 +105,7 @@ impl AppendStream {
     }
 
     fn close(&self, why: StreamError) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.ended.get_or_insert(why);
         // Dropping the senders tells the waiting writers that the stream has ended.
         state.writers.clear();
@@ -138,7 +134,7 @@ async fn run_stream(
                 None => Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the leader's answer is empty")),
             };
             // The writer may have left.
-            if let Some(ack_sender) = lock(&stream.state).writers.get(&writer) {
+            if let Some(ack_sender) = stream.state.lock().writers.get(&writer) {
                 let _ = ack_sender.send(AppendAck { id, outcome });
             }
         }
@@ -195,7 +191,10 @@ impl AppendHandle {
     pub async fn next_ack(&mut self) -> Result<AppendAck, StreamError> {
         match self.acks.recv().await {
             Some(ack) => Ok(ack),
-            None => Err(lock(&self.stream.state)
+            None => Err(self
+                .stream
+                .state
+                .lock()
                 .ended
                 .clone()
                 .unwrap_or_else(|| StreamError::retriable("the leader ended the stream"))),
@@ -210,7 +209,7 @@ impl AppendHandle {
 
 impl Drop for AppendHandle {
     fn drop(&mut self) {
-        lock(&self.stream.state).writers.remove(&self.writer);
+        self.stream.state.lock().writers.remove(&self.writer);
     }
 }
 

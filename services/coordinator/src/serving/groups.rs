@@ -4,7 +4,7 @@ use super::hosted::HostedShard;
 use super::machine::{CallResult, Encoded, ShardMachine, ShardRequest};
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
-use crate::queue_orders::carry_out;
+use crate::queues::orders::carry_out;
 use crate::shard::{CallId, ClusterTopics, Now, Output, Shard, ShardCall, WriteId, record_bytes};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! The topics that groups can read, according to the metadata, and the patterns that match topic names.
 
+use parking_lot::Mutex;
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use thalweg_core::access::{Operation, Reader, Resource};
 use thalweg_core::group::heartbeat::MAX_PATTERN;
 use thalweg_core::group::{TopicLookup, TopicSpec};
@@ -42,21 +43,16 @@ impl Patterns {
     /// Errors: a sentence that explains the problem.
     pub fn compiled(&self, pattern: &str) -> Result<Regex, String> {
         // Compile without the lock, so that other shards can use the cache.
-        if let Some(compiled) = self.lock().get(pattern) {
+        if let Some(compiled) = self.0.lock().get(pattern) {
             return compiled.clone();
         }
         let compiled = compile(pattern);
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         if known.len() >= MAX_PATTERNS {
             known.clear();
         }
         known.insert(pattern.to_owned(), compiled.clone());
         compiled
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Result<Regex, String>>> {
-        // A cache. It is consistent even if the lock is poisoned.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -96,7 +92,7 @@ impl ClusterTopics {
 
     /// The topics of a later image. The known patterns are compared only with the topics that have changed.
     pub fn with_image(&self, image: Arc<MetadataImage>) -> ClusterTopics {
-        let mut matches = self.matches.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut matches = self.matches.lock().clone();
         if !matches.is_empty() {
             let changes = image.changes_since(&self.image);
             for (pattern, names) in &mut matches {
@@ -127,7 +123,7 @@ impl TopicLookup for ClusterTopics {
     }
 
     fn matching(&self, pattern: &str) -> Arc<BTreeSet<TopicName>> {
-        let mut matches = self.matches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut matches = self.matches.lock();
         if let Some(found) = matches.get(pattern) {
             return Arc::clone(found);
         }

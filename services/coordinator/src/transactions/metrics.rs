@@ -1,7 +1,8 @@
 //! Counts transactions for metrics. All shards of a coordinator share one [`TransactionMetrics`].
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use thalweg_core::Timestamp;
 use thalweg_runtime::observe::{Family, Histogram, Samples};
@@ -85,8 +86,7 @@ impl TransactionMetrics {
     pub fn add_shard(&self) -> Arc<ShardGauges> {
         let gauges = Arc::new(ShardGauges::default());
         gauges.set(0, None, 0);
-        // Each change is a single operation, so the list is consistent even if the lock is poisoned.
-        let mut shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shards = self.shards.lock();
         shards.retain(|shard| shard.strong_count() > 0);
         shards.push(Arc::downgrade(&gauges));
         gauges
@@ -105,7 +105,7 @@ impl TransactionMetrics {
 
     /// Reports the metrics. `now` is the time of the wall clock.
     pub fn collect(&self, now: Timestamp, samples: &mut Samples<'_>) {
-        let shards = self.shards.lock().unwrap_or_else(PoisonError::into_inner);
+        let shards = self.shards.lock();
         let (mut open, mut unmarked, mut oldest) = (0, 0, i64::MAX);
         for shard in shards.iter().filter_map(Weak::upgrade) {
             open += shard.open.load(Ordering::Relaxed);

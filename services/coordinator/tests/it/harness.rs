@@ -30,7 +30,7 @@ pub struct Running {
 }
 
 pub fn config(fake: &Fake, id: i32) -> CoordinatorConfig {
-    let controllers = vec![fake.controller_address.lock().unwrap().clone()];
+    let controllers = vec![fake.controller_address.lock().clone()];
     let mut config = CoordinatorConfig::new(CoordinatorId(id), controllers);
     config.intervals.heartbeat = Duration::from_millis(50);
     config.intervals.retry_first = Duration::from_millis(5);

@@ -22,7 +22,7 @@ async fn describe(peer: &mut Peer, group: &str) -> v1::GroupResult {
 async fn a_description_contains_the_coordinator_the_log_ends_and_the_lag() {
     let fake = Fake::start(1).await;
     fake.create("t", 2, false);
-    fake.ends.lock().unwrap().insert(("t".into(), 0), 12);
+    fake.ends.lock().insert(("t".into(), 0), 12);
     let mut config = config(&fake, 3);
     config.intervals.lag = Duration::from_secs(3600);
     let running = start_with(config).await;
@@ -48,11 +48,11 @@ async fn a_description_contains_the_coordinator_the_log_ends_and_the_lag() {
     // No leader has told the end of the second partition.
     assert_eq!(places, [(0, Some(5), Some(12), Some(7)), (1, Some(1), None, None)]);
     // A request that is made after a write includes that write.
-    fake.ends.lock().unwrap().extend([(("t".into(), 0), 20), (("t".into(), 1), 4)]);
+    fake.ends.lock().extend([(("t".into(), 0), 20), (("t".into(), 1), 4)]);
     let described = describe(&mut peer, "g").await.group.unwrap();
     assert_eq!(described.partitions.iter().map(|place| place.lag).collect::<Vec<_>>(), [Some(15), Some(3)]);
     // Deleted records do not count, even if the group has not read them.
-    fake.starts.lock().unwrap().extend([(("t".into(), 0), 18), (("t".into(), 1), 4)]);
+    fake.starts.lock().extend([(("t".into(), 0), 18), (("t".into(), 1), 4)]);
     let described = describe(&mut peer, "g").await.group.unwrap();
     assert_eq!(described.partitions.iter().map(|place| place.lag).collect::<Vec<_>>(), [Some(2), Some(0)]);
     let unknown = describe(&mut peer, "nobody").await.error.unwrap();
@@ -63,7 +63,7 @@ async fn a_description_contains_the_coordinator_the_log_ends_and_the_lag() {
 async fn the_lag_of_all_groups_is_measured_regularly() {
     let fake = Fake::start(4).await;
     fake.create("t", 1, false);
-    fake.ends.lock().unwrap().insert(("t".into(), 0), 12);
+    fake.ends.lock().insert(("t".into(), 0), 12);
     let running = Running::serving(&fake, 1, 4).await;
     until(|| running.handle.lag().taken_at.is_some()).await;
     assert!(running.handle.lag().partitions.is_empty());

@@ -20,7 +20,7 @@ async fn the_next_coordinator_knows_everything_that_was_acknowledged() {
     first.stop().await.unwrap();
     let second = Running::serving(&fake, 2, 3).await;
     {
-        let logs = fake.logs.lock().unwrap();
+        let logs = fake.logs.lock();
         for log in logs.values() {
             let is_marker = |key: &&bytes::Bytes| key[..] == LEASE_MARKER.to_be_bytes();
             assert_eq!(log.keys().iter().filter(is_marker).count(), 2, "one for each owner");

@@ -93,7 +93,7 @@ impl Peer {
 /// The markers that partitions have taken: partition, producer epoch, and whether the transaction is
 /// committed.
 fn markers(fake: &Fake) -> Vec<(String, i32, bool)> {
-    let markers = fake.markers.lock().unwrap();
+    let markers = fake.markers.lock();
     markers.iter().map(|(at, marker)| (at.to_string(), marker.producer_epoch, marker.commit)).collect()
 }
 
@@ -212,7 +212,7 @@ async fn epochs_of_lost_metadata_are_exceeded_before_markers_are_sent() {
     peer.join(&fake, "a", a, "t").await.unwrap();
     let before = lease(&fake).epoch;
     // The partition has heard of lease 9 of this shard, which the metadata does not know any more.
-    fake.coordinator_epochs.lock().unwrap().insert((at("t", 0), 500), 9);
+    fake.coordinator_epochs.lock().insert((at("t", 0), 500), 9);
     let next = peer.end("a", a, Commit).await.unwrap();
     until(|| lease(&fake).epoch > LeaseEpoch(before.get() + 1)).await;
     running.serves(1).await;
@@ -246,7 +246,7 @@ async fn t11_a_refused_write_to_the_log_blocks_no_transactional_id() {
     let mut peer = running.peer().await;
     let a = peer.init("a", 500).await.unwrap();
     peer.join(&fake, "a", a, "t").await.unwrap();
-    fake.refusals.lock().unwrap().push_back(ErrorCode::OutOfOrderSequence);
+    fake.refusals.lock().push_back(ErrorCode::OutOfOrderSequence);
     let before = lease(&fake).epoch;
     assert_eq!(peer.end("a", a, Commit).await, Err(ErrorCode::NotCoordinator));
     until(|| lease(&fake).epoch > before).await;
@@ -262,7 +262,7 @@ async fn t14_a_marker_whose_answer_was_lost_is_repeated() {
     let a = peer.init("a", 500).await.unwrap();
     peer.join(&fake, "a", a, "t").await.unwrap();
     let errors = [ErrorCode::NotLeader, ErrorCode::RequestTimedOut, ErrorCode::StorageError];
-    fake.marker_refusals.lock().unwrap().extend(errors);
+    fake.marker_refusals.lock().extend(errors);
     let next = peer.end("a", a, Commit).await.unwrap();
     // Another partition joins when the transaction is complete.
     peer.join(&fake, "a", next, "u").await.unwrap();
@@ -278,15 +278,15 @@ async fn t16_a_former_coordinator_does_not_take_a_refused_marker_for_written() {
     let a = peer.init("a", 500).await.unwrap();
     peer.join(&fake, "a", a, "t").await.unwrap();
     // The next coordinator has ended the transaction, and this one does not know of it.
-    fake.coordinator_epochs.lock().unwrap().insert((at("t", 0), 500), 9);
+    fake.coordinator_epochs.lock().insert((at("t", 0), 500), 9);
     fake.markerless.send_replace(Some(BrokerId(0)));
     peer.end("a", a, Commit).await.unwrap();
     let mut usurper = lease(&fake);
     usurper.producer_epoch = thalweg_core::ProducerEpoch(usurper.producer_epoch.get() + 1);
     crate::writing::write_marker_to(&fake.transaction_logs, &usurper);
-    let before = fake.transaction_logs.lock().unwrap()[&0].batches();
+    let before = fake.transaction_logs.lock()[&0].batches();
     fake.markerless.send_replace(None);
     until(|| running.handle.shards_served() == 0).await;
     assert!(markers(&fake).is_empty());
-    assert_eq!(fake.transaction_logs.lock().unwrap()[&0].batches(), before, "it has not completed anything");
+    assert_eq!(fake.transaction_logs.lock()[&0].batches(), before, "it has not completed anything");
 }

@@ -3,8 +3,8 @@
 use crate::fake::{Fake, Log};
 use crate::harness::*;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_core::batch::{BatchBuilder, ProducerStamp};
@@ -31,7 +31,7 @@ pub fn write_marker_to(logs: &Mutex<BTreeMap<i32, Log>>, lease: &ShardLease) {
         base_sequence: Sequence(0),
         transactional: false,
     };
-    logs.lock().unwrap().entry(0).or_default().append(&builder.finish(stamp)).unwrap();
+    logs.lock().entry(0).or_default().append(&builder.finish(stamp)).unwrap();
 }
 
 async fn one_shard() -> (Fake, Running, Peer) {
@@ -58,7 +58,7 @@ async fn fill(fake: &Fake, peer: &mut Peer, more: i64) -> Vec<u64> {
 
 /// The keys of all records in the shard's log, without markers.
 fn commits(fake: &Fake) -> Vec<Bytes> {
-    let keys = fake.logs.lock().unwrap()[&0].keys();
+    let keys = fake.logs.lock()[&0].keys();
     keys.into_iter().filter(|key| key[..] != LEASE_MARKER.to_be_bytes()).collect()
 }
 
@@ -86,7 +86,7 @@ async fn simultaneous_calls_share_writes_and_at_most_five_are_in_flight() {
 #[tokio::test]
 async fn writes_are_retried_in_order_after_a_temporary_error() {
     let (fake, _running, mut peer) = one_shard().await;
-    fake.refusals.lock().unwrap().extend([
+    fake.refusals.lock().extend([
         ErrorCode::NotEnoughReplicas,
         ErrorCode::NotLeader,
         ErrorCode::Throttled,
@@ -119,14 +119,14 @@ async fn without_a_shared_stream_each_shard_uses_its_own() {
     // broker.
     for code in [Code::Unimplemented, Code::OutOfRange] {
         let fake = Fake::start(2).await;
-        *fake.append_stream_error.lock().unwrap() = Some(code);
+        *fake.append_stream_error.lock() = Some(code);
         fake.create("t", 1, false);
         let running = Running::serving(&fake, 1, 2).await;
         let mut peer = running.peer().await;
         for (offset, group) in (0..20).zip(["a", "b", "c", "d"].into_iter().cycle()) {
             peer.commit(group, offset).await.unwrap();
         }
-        *fake.append_stream_error.lock().unwrap() = None;
+        *fake.append_stream_error.lock() = None;
         fake.cut();
         for (offset, group) in (20..40).zip(["a", "b", "c", "d"].into_iter().cycle()) {
             peer.commit(group, offset).await.unwrap();
@@ -170,7 +170,7 @@ async fn a_shard_ends_when_the_log_has_another_owner() {
 async fn a_lease_that_only_a_broker_takes_for_ended_is_renewed() {
     let (fake, running, mut peer) = one_shard().await;
     let before = fake.lease(0).epoch;
-    fake.refusals.lock().unwrap().push_back(ErrorCode::StaleCoordinatorEpoch);
+    fake.refusals.lock().push_back(ErrorCode::StaleCoordinatorEpoch);
     assert_eq!(peer.commit("g", 5).await, Err(ErrorCode::NotCoordinator));
     until(|| fake.lease(0).epoch > before).await;
     running.serves(1).await;
@@ -187,7 +187,7 @@ async fn lose_a_write(level: u16) -> [(LeaseEpoch, LeaseEpoch); 2] {
     let shard = shard_of(&GroupId::new("g").unwrap(), 2).get();
     let (before, other) = (fake.lease(shard).epoch, fake.lease(1 - shard).epoch);
     let written = fake.batches(shard);
-    fake.refusals.lock().unwrap().push_back(ErrorCode::OutOfOrderSequence);
+    fake.refusals.lock().push_back(ErrorCode::OutOfOrderSequence);
     assert_eq!(peer.commit("g", 6).await, Err(ErrorCode::NotCoordinator));
     until(|| fake.lease(shard).epoch > before).await;
     until(|| fake.batches(shard) > written).await;

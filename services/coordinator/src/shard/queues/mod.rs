@@ -8,6 +8,8 @@
 mod admin;
 mod clock;
 mod settle;
+#[cfg(test)]
+mod tests;
 mod waiters;
 mod workers;
 

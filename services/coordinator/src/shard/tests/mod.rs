@@ -18,7 +18,7 @@ use thalweg_core::metadata::command::{
     BrokerRef, Command, CreatePartitions, CreateTopic, DeleteTopic, InitCluster, PlacementSpec,
     RegisterBroker, TopicRef,
 };
-use thalweg_core::metadata::{Endpoint, apply};
+use thalweg_core::metadata::{Endpoint, apply, features};
 use thalweg_core::{BrokerId, ClusterId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
 use thalweg_proto::v1;
 
@@ -120,6 +120,10 @@ impl Rig {
     pub(super) fn delete(&mut self, topic: &str) {
         let topic = TopicRef::Name(TopicName::new(topic).unwrap());
         self.command(Command::DeleteTopic(DeleteTopic { topic }));
+    }
+
+    pub(super) fn raise_feature_level(&mut self, level: u16) {
+        self.command(features::finalize(&self.image, level));
     }
 
     /// Changes the metadata and informs the shard at once.

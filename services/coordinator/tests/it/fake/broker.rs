@@ -59,10 +59,10 @@ impl FakeBroker {
         if epoch.is_none_or(|epoch| epoch < lease.epoch) {
             return refused(ErrorCode::StaleCoordinatorEpoch);
         }
-        if let Some(code) = self.fake.refusals.lock().unwrap().pop_front() {
+        if let Some(code) = self.fake.refusals.lock().pop_front() {
             return refused(code);
         }
-        let mut logs = self.fake.logs_of(shard).lock().unwrap();
+        let mut logs = self.fake.logs_of(shard).lock();
         logs.entry(shard.partition.get()).or_default().append(batch).or_else(refused)
     }
 
@@ -115,7 +115,7 @@ impl GroupLogService for FakeBroker {
         &self,
         request: Request<Streaming<internal::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        if let Some(code) = *self.fake.append_stream_error.lock().unwrap() {
+        if let Some(code) = *self.fake.append_stream_error.lock() {
             return Err(Status::new(code, "no stream for all"));
         }
         let write = |broker: &FakeBroker, request: internal::AppendRequest| {
@@ -195,7 +195,7 @@ impl ConsumerService for FakeBroker {
         let _ = self.fake.unreadable.subscribe().wait_for(|unreadable| !unreadable).await;
         let shard = at(&wanted.topic, wanted.partition);
         self.check_leader(&shard)?;
-        let logs = self.fake.logs_of(&shard).lock().unwrap();
+        let logs = self.fake.logs_of(&shard).lock();
         let Some(log) = logs.get(&wanted.partition) else { return Ok(Response::new(Default::default())) };
         let (batches, next_offset) = log.read(wanted.offset, wanted.max_bytes.unwrap() as usize);
         let data = v1::PartitionData {
@@ -234,7 +234,7 @@ impl ConsumerService for FakeBroker {
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         self.fake.questions.fetch_add(1, Ordering::Relaxed);
-        let ends = self.fake.ends.lock().unwrap();
+        let ends = self.fake.ends.lock();
         let image = self.fake.image();
         let results = request.into_inner().partitions.into_iter().map(|wanted| {
             let partition =
@@ -244,7 +244,7 @@ impl ConsumerService for FakeBroker {
             let key = (wanted.topic.clone(), wanted.partition);
             let end = ends.get(&key).copied();
             v1::ListOffsetsResult {
-                log_start_offset: self.fake.starts.lock().unwrap().get(&key).copied(),
+                log_start_offset: self.fake.starts.lock().get(&key).copied(),
                 topic: wanted.topic,
                 partition: wanted.partition,
                 offset: end.unwrap_or(-1),
@@ -280,17 +280,17 @@ impl TransactionMarkerService for FakeBroker {
 impl FakeBroker {
     fn mark(&self, at: &TopicPartition, marker: &internal::TransactionMarker) -> Result<(), ApiError> {
         self.check_leader(at)?;
-        if let Some(code) = self.fake.marker_refusals.lock().unwrap().pop_front() {
+        if let Some(code) = self.fake.marker_refusals.lock().pop_front() {
             return refused(code);
         }
-        let mut epochs = self.fake.coordinator_epochs.lock().unwrap();
+        let mut epochs = self.fake.coordinator_epochs.lock();
         let known = epochs.entry((at.clone(), marker.producer_id)).or_insert(marker.coordinator_epoch);
         if marker.coordinator_epoch < *known {
             return refused(ErrorCode::StaleCoordinatorEpoch);
         }
         *known = marker.coordinator_epoch;
         let marker = internal::TransactionMarker { topics: Vec::new(), ..marker.clone() };
-        self.fake.markers.lock().unwrap().push((at.clone(), marker));
+        self.fake.markers.lock().push((at.clone(), marker));
         Ok(())
     }
 }

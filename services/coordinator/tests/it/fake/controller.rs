@@ -152,7 +152,7 @@ impl ControllerService for FakeController {
         Ok(Response::new(internal::DescribeQuorumResponse {
             node_id: 1,
             leader_id: 1,
-            leader_endpoint: self.fake.controller_address.lock().unwrap().clone(),
+            leader_endpoint: self.fake.controller_address.lock().clone(),
             term: 1,
             voters: vec![1],
             ..Default::default()

@@ -8,9 +8,10 @@ pub use log::Log;
 
 use broker::FakeBroker;
 use controller::FakeController;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
 use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_core::metadata::command::{
     BrokerRef, CoordinatorRef, CreateTopic, InitCluster, PlacementSpec, PutController, RegisterBroker,
@@ -122,7 +123,7 @@ impl Fake {
         let address = fake.serve_controller().await;
         let put = PutController { id: NodeId(1), endpoint: address.parse().unwrap() };
         fake.propose(Command::PutController(put)).unwrap();
-        *fake.controller_address.lock().unwrap() = address;
+        *fake.controller_address.lock() = address;
         for id in 0..2 {
             fake.add_broker(id).await;
         }
@@ -176,7 +177,7 @@ impl Fake {
     }
 
     pub fn propose(&self, command: Command) -> Result<(u64, Response), Refusal> {
-        let mut image = self.state.lock().unwrap();
+        let mut image = self.state.lock();
         let version = MetadataVersion(image.version().get() + 1);
         let outcome = apply(&mut image, version, &command);
         let encoded = codec::encode_command(&command).unwrap();
@@ -185,7 +186,7 @@ impl Fake {
     }
 
     pub fn image(&self) -> MetadataImage {
-        self.state.lock().unwrap().clone()
+        self.state.lock().clone()
     }
 
     /// Creates a topic on both brokers. Broker 0 leads.
@@ -252,7 +253,7 @@ impl Fake {
 
     /// The number of batches in a shard's log.
     pub fn batches(&self, shard: i32) -> usize {
-        self.logs.lock().unwrap().get(&shard).map_or(0, Log::batches)
+        self.logs.lock().get(&shard).map_or(0, Log::batches)
     }
 
     /// Cuts all write streams to the brokers.

@@ -1,6 +1,6 @@
 //! The metrics of queues.
 
-use crate::lag::queues::QueueFigures;
+use crate::queues::lag::QueueFigures;
 use thalweg_runtime::observe::{Family, Samples};
 
 /// The most pairs of a queue and a topic that have series. A queue that does not fit has none.

@@ -1,7 +1,7 @@
 //! Adds to the description of a queue what only the leaders know, and keeps its figures for the metrics.
 
-use super::ask;
-use super::extents::Lag;
+use crate::lag::ask;
+use crate::lag::extents::Lag;
 use crate::node::Node;
 use crate::shard::ShardCall;
 use thalweg_core::group::GroupId;
@@ -47,7 +47,7 @@ pub async fn complete<'a>(
 }
 
 /// The figures of all queues that are served here.
-pub(super) async fn figures(node: &Node) -> Vec<QueueFigures> {
+pub async fn figures(node: &Node) -> Vec<QueueFigures> {
     let mut queues = Vec::new();
     for shard in node.groups.list_served() {
         let all = v1::ListGroupsRequest { kinds: vec![v1::GroupKind::Queue as i32], ..Default::default() };
